@@ -6,6 +6,7 @@ pub mod acl_rules;
 pub mod acls;
 pub mod api;
 pub mod configs;
+pub mod offsets;
 pub mod patterns;
 pub mod secrets;
 pub mod selection;

@@ -1,0 +1,300 @@
+//! Which offsets of the source's groups are brought to their coordinators here.
+//!
+//! Until a partition is stopped, the source's offset replaces any lower one. Afterwards it replaces a client's commit, or
+//! fills a gap, only if it has moved at the source: an operator's reset or deletion stays. The coordinator checks the rest
+//! together with the write: that the group has no members, and that the offset rises.
+
+pub mod requests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_metadata::mirror::{MirrorState, MirroredPartition, MirroredTopic};
+use milena_protocol::types::NO_LEADER_EPOCH;
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::planted::{self, Bug};
+use uuid::Uuid;
+
+use crate::api;
+
+/// Maximum groups of one mirror.
+pub const GROUPS_MAX: usize = 100_000;
+/// How long a group is remembered after the source has last listed it. No broker lists it while its coordinator moves.
+const MEMORY_MS: i64 = 3_600_000;
+
+/// The id of a topic in this cluster, and the index of a partition.
+pub type Partition = (Uuid, i32);
+/// What one group has at the source.
+pub type Offsets = BTreeMap<Partition, SourceOffset>;
+
+/// A committed offset, or the start offset of a share group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceOffset {
+    /// The next offset to read.
+    pub offset: Offset,
+    /// An epoch of the source's partition, or -1.
+    pub leader_epoch: LeaderEpoch,
+    /// What the client has noted.
+    pub metadata: Arc<str>,
+}
+
+/// Where the source's records end in a partition here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct End {
+    /// `None` means that offsets must wait.
+    pub offset: Option<Offset>,
+    /// Whether the partition has a stop offset.
+    pub is_stopped: bool,
+}
+
+impl End {
+    /// `source_topic_id` is the id that the source has named after it named the offsets.
+    pub fn new(
+        topic: &MirroredTopic,
+        partition: MirroredPartition,
+        source_topic_id: Option<Uuid>,
+        high_watermark: Option<Offset>,
+    ) -> Self {
+        let is_same = source_topic_id.is_some_and(|id| topic.source_topic_id.is_nil() || id == topic.source_topic_id);
+        // After a forced stop, the high watermark may already count records of this cluster's producers.
+        let is_copy = !matches!(topic.state, MirrorState::Failed | MirrorState::Forced) && partition.joins_at.is_none();
+        let offset = partition.stop_offset.or(high_watermark.filter(|_| is_copy));
+        Self { offset: offset.filter(|_| is_same), is_stopped: partition.stop_offset.is_some() }
+    }
+}
+
+/// What is brought to the coordinator for one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Step {
+    /// The partition.
+    pub partition: Partition,
+    /// The source's offset, but at most the end here. `None` if it must wait.
+    pub offset: Option<Offset>,
+    /// The epoch to store with it.
+    pub leader_epoch: LeaderEpoch,
+    /// What the client has noted.
+    pub metadata: Arc<str>,
+    /// Whether it may take the place of a client's commit, or of no offset.
+    pub overrides: bool,
+    source_offset: Offset,
+    is_stopped: bool,
+}
+
+impl Step {
+    /// The new start offset of a share group that has `present`, if it gets one.
+    pub fn start_offset(&self, present: Option<Offset>) -> Option<Offset> {
+        self.offset.filter(|offset| self.overrides && Some(*offset) > present)
+    }
+}
+
+/// What one broker remembers of the source's groups. A new coordinator begins without it.
+#[derive(Debug, Default)]
+pub struct Memory {
+    groups: BTreeMap<Arc<str>, Watch>,
+    /// The partitions of `__consumer_offsets` for which all groups of the source have been listed.
+    complete: BTreeSet<i32>,
+}
+
+/// One group of the source.
+#[derive(Debug, Default)]
+pub struct Watch {
+    /// Its partition of `__consumer_offsets` here.
+    home: i32,
+    listed_at: Timestamp,
+    /// Whether an offset that `seen` lacks is new at the source.
+    is_known: bool,
+    seen: BTreeMap<Partition, Seen>,
+    /// The outcome of the last copy, and when the source was asked for it.
+    shown: Option<(api::Group, Timestamp)>,
+}
+
+#[derive(Debug)]
+struct Seen {
+    offset: Offset,
+    /// Whether the group here has yet to get it.
+    is_due: bool,
+}
+
+impl Memory {
+    /// Notes the source's groups, each with its partition of `__consumer_offsets` here. This broker leads those in `led`.
+    pub fn note(&mut self, listed: &BTreeMap<Arc<str>, i32>, is_complete: bool, led: &BTreeSet<i32>, now: Timestamp) {
+        let has_room = self.groups.len() <= GROUPS_MAX;
+        self.groups.retain(|name, watch| {
+            let is_listed = listed.contains_key(name);
+            if is_complete && !is_listed {
+                watch.shown = None;
+            }
+            let has_expired = is_complete && now.saturating_sub(watch.listed_at) >= MEMORY_MS;
+            led.contains(&watch.home) && (is_listed || (has_room && !has_expired))
+        });
+        self.complete.retain(|home| led.contains(home));
+
+        for (name, home) in listed {
+            let new = Watch { home: *home, is_known: self.complete.contains(home), ..Watch::default() };
+            self.groups.entry(Arc::clone(name)).or_insert(new).listed_at = now;
+        }
+        if is_complete {
+            self.complete.clone_from(led);
+        }
+    }
+
+    /// A group that was listed.
+    pub fn watch(&mut self, name: &str) -> Option<&mut Watch> {
+        self.groups.get_mut(name)
+    }
+
+    /// The groups with offsets in mirrored topics, each with the time at which the source was asked for them.
+    pub fn shown(&self) -> Vec<(api::Group, Timestamp)> {
+        self.groups.values().filter_map(|watch| watch.shown.clone()).collect()
+    }
+}
+
+impl Watch {
+    /// Notes the source's offsets, and returns what to bring. A partition without an end is no longer mirrored.
+    pub fn plan(&mut self, offsets: Offsets, ends: &BTreeMap<Partition, End>) -> Vec<Step> {
+        let mut steps = Vec::with_capacity(offsets.len());
+        for (partition, SourceOffset { offset, leader_epoch, metadata }) in offsets {
+            let Some(end) = ends.get(&partition) else { continue };
+            let has_moved = self.seen.get(&partition).map_or(self.is_known, |it| it.is_due || it.offset != offset);
+            let is_due = has_moved || !end.is_stopped;
+            self.seen.insert(partition, Seen { offset, is_due });
+
+            steps.push(Step {
+                partition,
+                offset: end.offset.map(|end| end.min(offset)),
+                // A Java consumer reads nothing while its epoch is above that of the leader.
+                leader_epoch: if planted::is(Bug::CopyOffsetEpochs) { leader_epoch } else { NO_LEADER_EPOCH },
+                metadata,
+                overrides: is_due,
+                source_offset: offset,
+                is_stopped: end.is_stopped,
+            });
+        }
+        self.is_known = true;
+        if steps.is_empty() {
+            self.shown = None;
+        }
+        steps
+    }
+
+    /// Notes the offset that the group has here after each step. `group` has all but `partitions_behind` and `age_ms`.
+    pub fn confirm(&mut self, mut group: api::Group, steps: &[Step], present: &[Option<Offset>], asked_at: Timestamp) {
+        for (step, present) in steps.iter().zip(present) {
+            let is_behind = *present < Some(step.source_offset);
+            let has_last = step.is_stopped && step.offset.is_some() && *present >= step.offset;
+            group.partitions_behind += usize::from(is_behind);
+            if let Some(seen) = self.seen.get_mut(&step.partition) {
+                seen.is_due &= is_behind && !has_last && !group.has_members;
+            }
+        }
+        self.shown = Some((group, asked_at));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PARTITION: Partition = (Uuid::from_u128(1), 0);
+    const STOPPED: End = End { offset: Some(50), is_stopped: true };
+
+    fn copying(offset: Option<Offset>) -> End {
+        End { offset, is_stopped: false }
+    }
+
+    fn list(memory: &mut Memory, names: &[&str], is_complete: bool, now: Timestamp) {
+        let listed = names.iter().map(|name| (Arc::from(*name), 3)).collect();
+        memory.note(&listed, is_complete, &BTreeSet::from([3]), now);
+    }
+
+    fn listed() -> Memory {
+        let mut memory = Memory::default();
+        list(&mut memory, &["g"], true, 0);
+        memory
+    }
+
+    /// One round for the group "g". `present` is its offset here, and a coordinator without members raises it.
+    fn round(memory: &mut Memory, offset: Offset, end: End, present: Option<Offset>) -> (Step, Option<Offset>) {
+        let offsets = Offsets::from([(PARTITION, SourceOffset { offset, leader_epoch: 57, metadata: "m".into() })]);
+        let watch = memory.watch("g").unwrap();
+        let mut steps = watch.plan(offsets, &BTreeMap::from([(PARTITION, end)]));
+        let after = steps[0].start_offset(present).or(present);
+        watch.confirm(api::Group::default(), &steps, &[after], 0);
+        (steps.remove(0), after)
+    }
+
+    #[test]
+    fn an_offset_keeps_its_metadata_and_loses_its_leader_epoch() {
+        let (step, _) = round(&mut listed(), 7, copying(Some(9)), None);
+        assert_eq!((step.offset, step.leader_epoch, &*step.metadata), (Some(7), -1, "m"));
+    }
+
+    #[test]
+    fn an_offset_stays_within_the_copy_and_waits_for_an_unknown_end() {
+        let mut memory = listed();
+        for (end, expected, behind) in [(None, None, 1), (Some(4), Some(4), 1), (Some(9), Some(7), 0)] {
+            assert_eq!(round(&mut memory, 7, copying(end), None).1, expected);
+            assert_eq!(memory.shown()[0].0.partitions_behind, behind);
+        }
+        assert_eq!(round(&mut memory, 70, STOPPED, Some(7)).1, Some(50));
+    }
+
+    #[test]
+    fn a_reset_after_the_stop_stays_until_the_source_moves() {
+        let mut memory = listed();
+        round(&mut memory, 7, copying(Some(9)), None);
+        assert_eq!(round(&mut memory, 7, copying(Some(9)), Some(2)).1, Some(7));
+        assert_eq!(round(&mut memory, 7, STOPPED, Some(2)).1, Some(2));
+        assert_eq!(round(&mut memory, 7, STOPPED, None).1, None);
+        assert_eq!(round(&mut memory, 70, STOPPED, None).1, Some(50));
+        assert_eq!(round(&mut memory, 70, STOPPED, Some(2)).1, Some(2));
+    }
+
+    #[test]
+    fn an_offset_that_had_to_wait_is_brought_after_the_stop() {
+        let mut memory = listed();
+        round(&mut memory, 7, copying(None), None);
+        assert_eq!(round(&mut memory, 7, STOPPED, None).1, Some(7));
+    }
+
+    #[test]
+    fn after_the_stop_only_a_group_that_is_new_at_the_source_is_created() {
+        for (was_complete, expected) in [(true, Some(7)), (false, None)] {
+            let mut memory = Memory::default();
+            list(&mut memory, &[], was_complete, 0);
+            list(&mut memory, &["g"], true, 1);
+            assert_eq!(round(&mut memory, 7, STOPPED, None).1, expected);
+        }
+    }
+
+    #[test]
+    fn a_group_that_is_missing_for_a_while_is_not_new() {
+        let mut memory = listed();
+        round(&mut memory, 7, STOPPED, None);
+        list(&mut memory, &[], true, 1);
+        assert!(memory.shown().is_empty());
+        list(&mut memory, &[], false, 2 * MEMORY_MS);
+        list(&mut memory, &["g"], true, 2 * MEMORY_MS);
+        assert_eq!(round(&mut memory, 7, STOPPED, None).1, None);
+
+        list(&mut memory, &[], true, 3 * MEMORY_MS);
+        assert!(memory.watch("g").is_none());
+    }
+
+    #[test]
+    fn only_a_sound_copy_of_the_same_topic_has_an_end() {
+        let (id, plain) = (Uuid::from_u128(8), MirroredPartition::default());
+        let end = |state, partition, source_topic_id| {
+            let topic = MirroredTopic { mirror: None, source_topic_id: id, state, reason: None };
+            End::new(&topic, partition, source_topic_id, Some(9)).offset
+        };
+        let stopped = MirroredPartition { stop_offset: Some(5), ..plain };
+        assert_eq!(end(MirrorState::Paused, plain, Some(id)), Some(9));
+        assert_eq!(end(MirrorState::Forced, stopped, Some(id)), Some(5));
+        assert_eq!(end(MirrorState::Forced, plain, Some(id)), None);
+        assert_eq!(end(MirrorState::Failed, plain, Some(id)), None);
+        assert_eq!(end(MirrorState::Mirroring, MirroredPartition { joins_at: Some(9), ..plain }, Some(id)), None);
+        assert_eq!(end(MirrorState::Mirroring, plain, None), None);
+        assert_eq!(end(MirrorState::Stopped, stopped, Some(Uuid::from_u128(9))), None);
+    }
+}

@@ -1,0 +1,173 @@
+//! The requests for the offsets of the source's groups, and what their answers say.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse};
+use kafka_protocol::protocol::StrBytes;
+use milena_protocol::messages::share_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestedGroup,
+};
+use milena_protocol::types::NO_LEADER_EPOCH;
+use uuid::Uuid;
+
+use super::{Offsets, SourceOffset};
+
+/// The first version of OffsetFetch with many groups (KIP-709).
+pub const MANY_GROUPS: i16 = 8;
+/// The last version of OffsetFetch that names topics.
+pub const TOPIC_NAMES: i16 = 9;
+
+/// What the source says about one group.
+pub type Answer = Result<Offsets, ResponseError>;
+/// Gives the id of a topic here, if this partition of it is mirrored.
+pub type Find<'a> = &'a dyn Fn(&str, i32) -> Option<Uuid>;
+
+/// Topic, partition, error code, offset, leader epoch and metadata.
+type Row<'a> = (&'a str, i32, i16, i64, i32, Option<&'a str>);
+
+/// Asks for all offsets of the groups, or of the first one in an old version. Open transactions do not count, and do not delay it.
+pub fn committed_request(groups: &[Arc<str>], version: i16) -> OffsetFetchRequest {
+    let mut ids = groups.iter().map(|name| GroupId(StrBytes::from_string(name.to_string())));
+    if version < MANY_GROUPS {
+        return OffsetFetchRequest::default().with_group_id(ids.next().unwrap_or_default()).with_topics(None);
+    }
+    let groups = ids.map(|id| OffsetFetchRequestGroup::default().with_group_id(id).with_topics(None));
+    OffsetFetchRequest::default().with_groups(groups.collect())
+}
+
+/// The answer for each group that [`committed_request`] has asked about.
+pub fn committed(groups: &[Arc<str>], version: i16, response: &OffsetFetchResponse, find: Find<'_>) -> Vec<Answer> {
+    // The two forms of the answer have the same fields in different types.
+    macro_rules! rows {
+        ($topics:expr) => {
+            $topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(move |row| {
+                    let (offset, leader_epoch) = (row.committed_offset, row.committed_leader_epoch);
+                    (
+                        topic.name.as_str(),
+                        row.partition_index,
+                        row.error_code,
+                        offset,
+                        leader_epoch,
+                        row.metadata.as_deref(),
+                    )
+                })
+            })
+        };
+    }
+
+    if version < MANY_GROUPS {
+        return vec![offsets(response.error_code, rows!(response.topics), find)];
+    }
+    let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
+    let answer = |name: &Arc<str>| -> Answer {
+        let group = answered.get(&**name).ok_or(ResponseError::UnknownServerError)?;
+        offsets(group.error_code, rows!(group.topics), find)
+    };
+    groups.iter().map(answer).collect()
+}
+
+/// Asks for all start offsets of the share groups.
+pub fn start_offsets_request(groups: &[Arc<str>]) -> DescribeShareGroupOffsetsRequest {
+    let groups = groups.iter().map(|name| RequestedGroup { group_id: Arc::clone(name), topics: None });
+    DescribeShareGroupOffsetsRequest { groups: groups.collect() }
+}
+
+/// The answer for each share group.
+pub fn start_offsets(groups: &[Arc<str>], response: &DescribeShareGroupOffsetsResponse, find: Find<'_>) -> Vec<Answer> {
+    let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (&*group.group_id, group)).collect();
+    let answer = |name: &Arc<str>| -> Answer {
+        let group = answered.get(&**name).ok_or(ResponseError::UnknownServerError)?;
+        let rows = group.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(move |row| {
+                (&*topic.topic_name, row.partition_index, row.error_code, row.start_offset, NO_LEADER_EPOCH, None)
+            })
+        });
+        offsets(group.error_code, rows, find)
+    };
+    groups.iter().map(answer).collect()
+}
+
+fn offsets<'a>(error_code: i16, rows: impl Iterator<Item = Row<'a>>, find: Find<'_>) -> Answer {
+    let mut offsets = Offsets::new();
+    match ResponseError::try_from_code(error_code) {
+        None => {}
+        // It was deleted after it was listed.
+        Some(ResponseError::GroupIdNotFound) => return Ok(offsets),
+        Some(error) => return Err(error),
+    }
+
+    for (topic, index, error_code, offset, leader_epoch, metadata) in rows {
+        let Some(topic_id) = find(topic, index) else { continue };
+        if let Some(error) = ResponseError::try_from_code(error_code) {
+            return Err(error);
+        }
+        if offset >= 0 {
+            let metadata = Arc::from(metadata.unwrap_or_default());
+            offsets.insert((topic_id, index), SourceOffset { offset, leader_epoch, metadata });
+        }
+    }
+    Ok(offsets)
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::TopicName;
+    use kafka_protocol::messages::offset_fetch_response::{
+        OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
+    };
+    use kafka_protocol::protocol::Encodable as _;
+
+    use super::*;
+
+    fn groups() -> [Arc<str>; 3] {
+        ["a", "b", "c"].map(Arc::from)
+    }
+
+    fn find(topic: &str, _: i32) -> Option<Uuid> {
+        (topic == "mirrored").then_some(Uuid::max())
+    }
+
+    #[test]
+    fn every_version_asks_for_all_topics_and_does_not_wait_for_transactions() {
+        for version in 2..=TOPIC_NAMES {
+            let request = committed_request(&groups(), version);
+            request.encode(&mut bytes::BytesMut::new(), version).unwrap();
+            let all = request.groups.iter().filter(|group| group.topics.is_none()).count();
+            let expected = if version < MANY_GROUPS { (true, 0) } else { (false, 3) };
+            assert_eq!((request.topics.is_none(), all), expected);
+            assert!(!request.require_stable);
+        }
+    }
+
+    #[test]
+    fn only_committed_offsets_of_mirrored_partitions_count() {
+        let topic = |name: &'static str| {
+            let rows = [(0, 7), (1, -1)].map(|(index, offset)| {
+                OffsetFetchResponsePartition::default().with_partition_index(index).with_committed_offset(offset)
+            });
+            let name = TopicName(StrBytes::from_static_str(name));
+            OffsetFetchResponseTopic::default().with_name(name).with_partitions(rows.into())
+        };
+        let response = OffsetFetchResponse::default().with_topics(vec![topic("other"), topic("mirrored")]);
+        let [Ok(offsets)] = &committed(&groups(), 7, &response, &find)[..] else { panic!("one answer") };
+        let offsets: Vec<_> = offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
+        assert_eq!(offsets, [((Uuid::max(), 0), 7)]);
+    }
+
+    #[test]
+    fn each_group_gets_its_own_error_and_a_missing_one_is_no_empty_one() {
+        let group = |name: &'static str, error: ResponseError| {
+            let id = GroupId(StrBytes::from_static_str(name));
+            OffsetFetchResponseGroup::default().with_group_id(id).with_error_code(error.code())
+        };
+        let answered = vec![group("b", ResponseError::GroupIdNotFound), group("a", ResponseError::NotCoordinator)];
+        assert_eq!(
+            committed(&groups(), 9, &OffsetFetchResponse::default().with_groups(answered), &find),
+            [Err(ResponseError::NotCoordinator), Ok(Offsets::new()), Err(ResponseError::UnknownServerError)]
+        );
+    }
+}

@@ -1,0 +1,194 @@
+//! Copies the offsets of the source's groups whose coordinator here is this broker.
+//!
+//! A round lists the groups at every broker of the source, reads their offsets, finds the ends of their partitions here,
+//! and brings the offsets to the coordinator. `milena_mirror::offsets` decides what is brought.
+
+mod ends;
+mod reading;
+mod writing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_metadata::image::MetadataImage;
+use milena_mirror::api::{Group, Trouble};
+use milena_mirror::offsets::Memory;
+use milena_protocol::Timestamp;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::Link;
+use crate::coordinators::OFFSETS_TOPIC;
+use reading::{Listed, Read};
+
+/// Pause between two rounds.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// How long a refresh repeats a round that fails. A coordinator may be moving or loading.
+const REFRESH_TIME: Duration = Duration::from_secs(5);
+const REFRESH_PAUSE: Duration = Duration::from_millis(500);
+/// Maximum groups that wait for their coordinator at the same time.
+const SIDE_BY_SIDE: usize = 200;
+const TROUBLES_MAX: usize = 100;
+
+/// What the rounds of one mirror have found.
+#[derive(Default)]
+pub(crate) struct Status {
+    /// A round holds this lock, so that an older answer of the source never follows a newer one.
+    memory: tokio::sync::Mutex<Memory>,
+    /// Each group, with the time at which the source was asked for its offsets.
+    groups: Mutex<Vec<(Group, Timestamp)>>,
+    troubles: Mutex<Vec<Trouble>>,
+}
+
+impl Status {
+    /// The source's groups that this broker coordinates. `now` is the wall clock.
+    pub(crate) fn groups(&self, now: Timestamp) -> Vec<Group> {
+        let groups = self.groups.lock();
+        groups.iter().map(|(group, at)| Group { age_ms: now.saturating_sub(*at).max(0), ..group.clone() }).collect()
+    }
+
+    /// What the last round could not copy.
+    pub(crate) fn troubles(&self) -> Vec<Trouble> {
+        self.troubles.lock().clone()
+    }
+}
+
+/// The first troubles of a round.
+#[derive(Default)]
+struct Troubles(Mutex<BTreeSet<Trouble>>);
+
+impl Troubles {
+    fn add(&self, topic: Option<&str>, group: Option<&str>, message: String) {
+        let mut all = self.0.lock();
+        all.insert(Trouble { topic: topic.map(str::to_owned), group: group.map(str::to_owned), message });
+        if all.len() > TROUBLES_MAX {
+            all.pop_last();
+        }
+    }
+
+    fn of_all(&self, reason: impl std::fmt::Display) {
+        self.add(None, None, format!("group offsets are not copied: {reason}"));
+    }
+
+    fn of_group(&self, group: &str, reason: impl std::fmt::Display) {
+        self.add(None, Some(group), format!("the offsets of group {group} are not copied: {reason}"));
+    }
+
+    fn of_topic(&self, topic: &str, reason: impl std::fmt::Display) {
+        self.add(Some(topic), None, format!("group offsets in {topic} are not copied: {reason}"));
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+}
+
+/// Copies at intervals. The supervisor aborts it.
+pub(crate) async fn run(link: Arc<Link>) {
+    loop {
+        Box::pin(round(&link)).await;
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Copies the offsets that the source has now. The error is the first trouble.
+pub(crate) async fn refresh(link: &Link) -> Result<(), String> {
+    let deadline = Instant::now() + REFRESH_TIME;
+    loop {
+        match Box::pin(round(link)).await {
+            None => return Ok(()),
+            Some(trouble) if Instant::now() >= deadline => return Err(trouble.message),
+            Some(_) => sleep(REFRESH_PAUSE).await,
+        }
+    }
+}
+
+/// Returns the first trouble.
+async fn round(link: &Link) -> Option<Trouble> {
+    let (mut memory, troubles) = (link.groups.memory.lock().await, Troubles::default());
+    let has_topics = link.node.image().mirrors.topics_of(&link.name).next().is_some();
+    if has_topics {
+        copy(link, &mut memory, &troubles).await;
+    } else {
+        *memory = Memory::default();
+    }
+
+    let troubles: Vec<_> = troubles.0.into_inner().into_iter().collect();
+    *link.groups.groups.lock() = memory.shown();
+    link.groups.troubles.lock().clone_from(&troubles);
+    troubles.into_iter().next()
+}
+
+async fn copy(link: &Link, memory: &mut Memory, troubles: &Troubles) {
+    let (node, asked_at) = (&*link.node, link.node.now());
+    let mut listed = reading::list(link, troubles).await;
+    let is_complete = troubles.is_empty();
+    if !listed.is_empty() && node.image().topics.by_name(OFFSETS_TOPIC).is_none() {
+        Box::pin(node.create_topics_automatically(vec![OFFSETS_TOPIC.to_owned()], None)).await;
+    }
+
+    let image = node.image();
+    let homes = keep_own(link, &image, &mut listed, troubles);
+    memory.note(&homes, is_complete, &led(node.id, &image), asked_at);
+
+    let read = reading::read(link, &image, listed, troubles).await;
+    let partitions = read.iter().flat_map(|group| group.offsets.keys().copied()).collect();
+    let ends = ends::find(link, partitions, troubles).await;
+
+    let mut planned = Vec::new();
+    for Read { name, is_share_group, offsets } in read {
+        let steps = memory.watch(&name).map(|watch| watch.plan(offsets, &ends)).unwrap_or_default();
+        if !steps.is_empty() {
+            planned.push((name, is_share_group, steps));
+        }
+    }
+
+    for some in planned.chunks(SIDE_BY_SIDE) {
+        let mut writes = Vec::with_capacity(some.len());
+        for (name, is_share_group, steps) in some {
+            writes.push(writing::write(node, name, *is_share_group, steps));
+        }
+        let outcomes = join_all(writes).await;
+        for ((name, is_share_group, steps), outcome) in some.iter().zip(outcomes) {
+            match (outcome, memory.watch(name)) {
+                (Ok(copied), Some(watch)) => {
+                    let (name, is_share_group, has_members) = (name.to_string(), *is_share_group, copied.has_members);
+                    let group = Group { name, is_share_group, has_members, ..Group::default() };
+                    watch.confirm(group, steps, &copied.offsets, asked_at);
+                }
+                (Ok(_), None) => {}
+                (Err(reason), _) => troubles.of_group(name, reason),
+            }
+        }
+    }
+}
+
+/// The partitions of `__consumer_offsets` that this broker leads.
+fn led(broker: i32, image: &MetadataImage) -> BTreeSet<i32> {
+    let partitions = image.topics.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partitions.iter());
+    partitions.filter(|(_, partition)| partition.leader == broker).map(|(index, _)| *index).collect()
+}
+
+/// Keeps the groups that this broker coordinates, and returns their partitions of `__consumer_offsets`.
+fn keep_own(
+    link: &Link,
+    image: &MetadataImage,
+    listed: &mut Vec<Listed>,
+    troubles: &Troubles,
+) -> BTreeMap<Arc<str>, i32> {
+    let mut homes = BTreeMap::new();
+    listed.retain(|group| {
+        let Some(home) = link.node.coordinators.groups.partition_of(image, &group.name) else {
+            troubles.of_all(format_args!("{OFFSETS_TOPIC} cannot be created. Check offsets.topic.replication.factor"));
+            return false;
+        };
+        let Some(partition) = image.topics.partition(OFFSETS_TOPIC, home).filter(|it| it.has_leader()) else {
+            troubles.of_group(&group.name, format_args!("{OFFSETS_TOPIC}-{home} has no leader. Start its brokers"));
+            return false;
+        };
+        partition.leader == link.node.id && homes.insert(Arc::clone(&group.name), home).is_none()
+    });
+    homes
+}

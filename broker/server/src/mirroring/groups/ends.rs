@@ -1,0 +1,106 @@
+//! Finds out how far group offsets may go in each partition here.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_metadata::image::MetadataImage;
+use milena_metadata::mirror::MirrorState;
+use milena_mirror::offsets::{End, Partition};
+use milena_protocol::Offset;
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::Troubles;
+use crate::mirroring::Link;
+use crate::node::Node;
+
+/// Time limit for the answer of another broker of this cluster.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Call it after reading the offsets: if the source then still has the same topic, the offsets are that topic's.
+pub(super) async fn find(
+    link: &Link,
+    partitions: BTreeSet<Partition>,
+    troubles: &Troubles,
+) -> BTreeMap<Partition, End> {
+    if partitions.is_empty() {
+        return BTreeMap::new();
+    }
+    let image = link.node.image();
+    let source_ids = source_ids(link, &image, &partitions, troubles).await;
+    let high_watermarks = high_watermarks(&link.node, &image, &partitions).await;
+
+    // A partition that has stopped meanwhile may have a high watermark above the source's records.
+    let (image, mut ends) = (link.node.image(), BTreeMap::new());
+    for (id, index) in partitions {
+        let (Some(topic), Some(mirrored)) = (image.topics.by_id(id), image.mirrors.topic(id)) else { continue };
+        let (partition, high_watermark) = (image.mirrors.partition(id, index), high_watermarks.get(&(id, index)));
+        if high_watermark.is_none() && partition.stop_offset.is_none() && mirrored.state != MirrorState::Failed {
+            troubles.of_topic(&topic.name, "a partition has no leader here that answers");
+        }
+        ends.insert((id, index), End::new(mirrored, partition, source_ids.get(&id).copied(), high_watermark.copied()));
+    }
+    ends
+}
+
+/// The id that each topic has at the source, by its id here.
+async fn source_ids(
+    link: &Link,
+    image: &MetadataImage,
+    partitions: &BTreeSet<Partition>,
+    troubles: &Troubles,
+) -> BTreeMap<Uuid, Uuid> {
+    let mut topics: BTreeMap<&str, Uuid> = BTreeMap::new();
+    for (id, _) in partitions {
+        let is_sound = image.mirrors.topic(*id).is_some_and(|topic| topic.state != MirrorState::Failed);
+        if let Some(topic) = image.topics.by_id(*id).filter(|_| is_sound) {
+            topics.insert(&topic.name, *id);
+        }
+    }
+    let (names, mut ids) = (topics.keys().copied().collect::<Vec<_>>(), BTreeMap::new());
+    let answer = link.source.metadata(Some(names.as_slice())).await;
+    let Ok(answer) = answer.inspect_err(|error| troubles.of_all(error)) else { return ids };
+
+    for topic in answer.topics.iter().filter(|topic| topic.error_code == 0) {
+        if let Some(id) = topic.name.as_ref().and_then(|name| topics.remove(name.as_str())) {
+            ids.insert(id, topic.topic_id);
+        }
+    }
+    for name in topics.keys() {
+        troubles.of_topic(name, "the source does not describe the topic");
+    }
+    ids
+}
+
+/// Asks each leader once. It leaves out the partitions that have a stop offset.
+async fn high_watermarks(
+    node: &Node,
+    image: &MetadataImage,
+    partitions: &BTreeSet<Partition>,
+) -> BTreeMap<Partition, Offset> {
+    let mut by_leader: BTreeMap<i32, Vec<Partition>> = BTreeMap::new();
+    for &(id, index) in partitions {
+        if let Some(partition) = image.topics.partition_by_id(id, index).filter(|partition| partition.has_leader())
+            && image.mirrors.partition(id, index).stop_offset.is_none()
+        {
+            by_leader.entry(partition.leader).or_default().push((id, index));
+        }
+    }
+
+    let mut asked = Vec::with_capacity(by_leader.len());
+    for (leader, partitions) in by_leader {
+        asked.push(ask_leader(node, leader, partitions));
+    }
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+async fn ask_leader(node: &Node, leader: i32, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
+    let offsets: Vec<Option<Offset>> = if leader == node.id {
+        partitions.iter().map(|(id, index)| node.led_high_watermark(*id, *index)).collect()
+    } else {
+        let answer = timeout(PATIENCE, node.brokers.high_watermarks(leader, &partitions)).await;
+        answer.ok().and_then(Result::ok).unwrap_or_default()
+    };
+    partitions.into_iter().zip(offsets).filter_map(|(partition, offset)| Some((partition, offset?))).collect()
+}

@@ -1,0 +1,201 @@
+//! Lists the source's groups, and reads their offsets. The broker that lists a group is its coordinator.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures_util::future::{join_all, try_join_all};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ListGroupsRequest;
+use milena_metadata::image::MetadataImage;
+use milena_mirror::offsets::requests::{self, Answer, MANY_GROUPS, TOPIC_NAMES};
+use milena_mirror::offsets::{GROUPS_MAX, Offsets};
+use uuid::Uuid;
+
+use super::Troubles;
+use crate::mirroring::Link;
+use crate::mirroring::source::SourceError;
+
+const GROUPS_PER_REQUEST: usize = 200;
+/// Requests that one broker gets at the same time if each can name only one group. As many connections stay open.
+const SINGLE_REQUESTS: usize = 4;
+/// Maximum brokers of the source that are asked at the same time.
+const BROKERS_AT_ONCE: usize = 16;
+/// Maximum memory for the names of one round, and for its offsets.
+const BYTES_MAX: usize = 256 << 20;
+/// What an offset takes beside its metadata.
+const OFFSET_BYTES: usize = 200;
+const TOO_MANY: &str = "the source has too many. Leave some groups out with mirror.groups.exclude";
+
+/// A group of the source.
+pub(super) struct Listed {
+    pub(super) name: Arc<str>,
+    is_share_group: bool,
+    coordinator: i32,
+}
+
+/// A group with its offsets in mirrored partitions.
+pub(super) struct Read {
+    pub(super) name: Arc<str>,
+    pub(super) is_share_group: bool,
+    pub(super) offsets: Offsets,
+}
+
+/// The groups that the mirror copies. Without a trouble, every broker has answered.
+pub(super) async fn list(link: &Link, troubles: &Troubles) -> Vec<Listed> {
+    let no_topics: &[&str] = &[];
+    let brokers: Vec<i32> = match link.source.metadata(Some(no_topics)).await {
+        Ok(metadata) => metadata.brokers.iter().map(|broker| broker.node_id.0).collect(),
+        Err(error) => {
+            troubles.of_all(error);
+            Vec::new()
+        }
+    };
+
+    let (mut listed, mut bytes) = (Vec::new(), 0);
+    for some in brokers.chunks(BROKERS_AT_ONCE) {
+        let mut asked = Vec::with_capacity(some.len());
+        for broker in some {
+            asked.push(list_at(link, *broker));
+        }
+        for answer in join_all(asked).await {
+            for group in answer.inspect_err(|reason| troubles.of_all(reason)).unwrap_or_default() {
+                bytes += group.name.len();
+                if listed.len() == GROUPS_MAX || bytes > BYTES_MAX {
+                    troubles.of_all(TOO_MANY);
+                    return listed;
+                }
+                listed.push(group);
+            }
+        }
+    }
+    listed
+}
+
+async fn list_at(link: &Link, coordinator: i32) -> Result<Vec<Listed>, String> {
+    let answer = link.source.ask(Some(coordinator), |_| ListGroupsRequest::default()).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    if let Some(error) = ResponseError::try_from_code(answer.error_code) {
+        return Err(format!("broker {coordinator} of the source does not list its groups: {error}"));
+    }
+
+    let groups = answer.groups.iter().filter(|group| link.settings.copies_group(group.group_id.as_str()));
+    let listed = groups.map(|group| {
+        let is_share_group = group.group_type.eq_ignore_ascii_case("share");
+        Listed { name: Arc::from(group.group_id.as_str()), is_share_group, coordinator }
+    });
+    Ok(listed.take(GROUPS_MAX + 1).collect())
+}
+
+/// The groups whose offsets the source has named. Share groups come last, because they are slower to write.
+pub(super) async fn read(link: &Link, image: &MetadataImage, listed: Vec<Listed>, troubles: &Troubles) -> Vec<Read> {
+    let mut lists: BTreeMap<(bool, i32), Vec<Arc<str>>> = BTreeMap::new();
+    for Listed { name, is_share_group, coordinator } in listed {
+        lists.entry((is_share_group, coordinator)).or_default().push(name);
+    }
+
+    let reader = Reader { link, image, troubles, bytes: AtomicUsize::new(0) };
+    let (lists, mut read) = (lists.into_iter().collect::<Vec<_>>(), Vec::new());
+    for some in lists.chunks(BROKERS_AT_ONCE) {
+        let mut asked = Vec::with_capacity(some.len());
+        for ((is_share_group, coordinator), groups) in some {
+            asked.push(reader.read_at(*coordinator, *is_share_group, groups));
+        }
+        let answers = join_all(asked).await;
+        read.extend(answers.into_iter().flatten());
+    }
+    read
+}
+
+struct Reader<'a> {
+    link: &'a Link,
+    image: &'a MetadataImage,
+    troubles: &'a Troubles,
+    /// The memory of the offsets that have been read.
+    bytes: AtomicUsize,
+}
+
+impl Reader<'_> {
+    async fn read_at(&self, broker: i32, is_share_group: bool, mut groups: &[Arc<str>]) -> Vec<Read> {
+        let (mut read, mut version) = (Vec::new(), MANY_GROUPS);
+        while !groups.is_empty() {
+            let some = &groups[..groups.len().min(GROUPS_PER_REQUEST)];
+            let answers = if is_share_group {
+                self.start_offsets(broker, some).await
+            } else {
+                self.committed(broker, some, &mut version).await
+            };
+            let Ok(answers) = answers.inspect_err(|error| self.troubles.of_all(error)) else { break };
+
+            let (answered, rest) = groups.split_at(answers.len());
+            groups = rest;
+            for (name, answer) in answered.iter().zip(answers) {
+                match answer {
+                    Ok(offsets) if self.has_room_for(&offsets) => {
+                        read.push(Read { name: Arc::clone(name), is_share_group, offsets });
+                    }
+                    Ok(_) => {
+                        self.troubles.of_all(TOO_MANY);
+                        return read;
+                    }
+                    Err(ResponseError::GroupAuthorizationFailed) => self.troubles.of_group(
+                        name,
+                        "the mirror's user lacks Describe on it at the source. Grant that, or add it to mirror.groups.exclude",
+                    ),
+                    Err(error) => self.troubles.of_group(name, format_args!("the source answers {error}")),
+                }
+            }
+        }
+        read
+    }
+
+    /// The answers for the first groups, at least for one. `version` is that of the last request to this broker.
+    async fn committed(&self, broker: i32, groups: &[Arc<str>], version: &mut i16) -> Result<Vec<Answer>, SourceError> {
+        let mut asked = Vec::new();
+        if *version < MANY_GROUPS {
+            for one in groups.chunks(1).take(SINGLE_REQUESTS) {
+                asked.push(self.offset_fetch(broker, one));
+            }
+        } else {
+            asked.push(self.offset_fetch(broker, groups));
+        }
+
+        let mut all = Vec::new();
+        for (used, answers) in try_join_all(asked).await? {
+            *version = used;
+            all.extend(answers);
+        }
+        Ok(all)
+    }
+
+    /// Returns the version of the request, and the answers.
+    async fn offset_fetch(&self, broker: i32, groups: &[Arc<str>]) -> Result<(i16, Vec<Answer>), SourceError> {
+        let mut used = 0;
+        let make = |version: i16| {
+            used = version;
+            requests::committed_request(groups, version)
+        };
+        let response = self.link.source.ask_up_to(Some(broker), TOPIC_NAMES, make).await?;
+        Ok((used, requests::committed(groups, used, &response, &|topic, index| self.find(topic, index))))
+    }
+
+    async fn start_offsets(&self, broker: i32, groups: &[Arc<str>]) -> Result<Vec<Answer>, SourceError> {
+        // For version 1 the source also asks every partition's leader, to compute the lag.
+        let response = self.link.source.ask_up_to(Some(broker), 0, |_| requests::start_offsets_request(groups)).await?;
+        Ok(requests::start_offsets(groups, &response, &|topic, index| self.find(topic, index)))
+    }
+
+    /// The id of a topic here, if this mirror has copied or copies this partition of it.
+    fn find(&self, topic: &str, index: i32) -> Option<Uuid> {
+        let mirrors = &self.image.mirrors;
+        let id = self.image.topics.by_name(topic).filter(|topic| topic.partitions.contains_key(&index))?.id;
+        let is_own = mirrors.topic(id)?.mirror.as_ref() == Some(&self.link.name);
+        let is_copy = mirrors.refuses_writes(id, index).is_some() || mirrors.partition(id, index).stop_offset.is_some();
+        (is_own && is_copy).then_some(id)
+    }
+
+    fn has_room_for(&self, offsets: &Offsets) -> bool {
+        let bytes: usize = offsets.values().map(|offset| OFFSET_BYTES + offset.metadata.len()).sum();
+        self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= BYTES_MAX
+    }
+}

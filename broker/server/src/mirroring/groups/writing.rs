@@ -1,0 +1,110 @@
+//! Brings the offsets of one group to its coordinator, which is this broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use kafka_protocol::ResponseError;
+use milena_coordinator::group::request::{
+    Copied, CopiedOffset, GroupReply, GroupRequest, ShareStateRequest, ShareStateStep,
+};
+use milena_coordinator::share_state::SharePartitionKey;
+use milena_mirror::offsets::{Partition, Step};
+use milena_protocol::Offset;
+
+use crate::coordinators::StateError;
+use crate::node::Node;
+
+/// Maximum partitions of one group that wait for the share coordinator at the same time.
+const SIDE_BY_SIDE: usize = 100;
+
+/// Returns the group as it is afterwards, or the cause of the failure and its cure.
+pub(super) async fn write(
+    node: &Node,
+    name: &Arc<str>,
+    is_share_group: bool,
+    steps: &[Step],
+) -> Result<Copied, String> {
+    let copied = if !is_share_group {
+        Box::pin(commit(node, name, steps)).await
+    } else if node.check_share_groups().is_ok() && node.coordinators.share_states.is_stored {
+        Box::pin(set_start_offsets(node, name, steps)).await.map_err(|failure| failure.error)
+    } else {
+        return Err("share groups are off here. Turn them on, or add it to mirror.groups.exclude".to_owned());
+    };
+
+    copied.map_err(|error| match error {
+        ResponseError::GroupIdNotFound => {
+            "a group of another type has its name here. Delete that, or add it to mirror.groups.exclude".to_owned()
+        }
+        ResponseError::OffsetMetadataTooLarge => "their metadata exceeds offset.metadata.max.bytes here".to_owned(),
+        error => format!("its coordinator here answers {error}"),
+    })
+}
+
+async fn commit(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, ResponseError> {
+    let copied = |step: &Step| CopiedOffset {
+        topic_id: step.partition.0,
+        partition: step.partition.1,
+        offset: step.offset,
+        leader_epoch: step.leader_epoch,
+        metadata: Arc::clone(&step.metadata),
+        overrides: step.overrides,
+    };
+    let request = GroupRequest::CopyOffsets { group: Arc::clone(name), offsets: steps.iter().map(copied).collect() };
+    match node.coordinators.groups.ask(name, request).await.settled().await? {
+        GroupReply::CopyOffsets(copied) => copied,
+        reply => unreachable!("{reply:?} answers another question"),
+    }
+}
+
+/// Other brokers keep the start offsets. The group's epoch shows that they have not changed between the reading and the write.
+async fn set_start_offsets(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, StateError> {
+    let request = GroupRequest::DescribeShareGroup { group: Arc::clone(name) };
+    let (epoch, has_members) = match node.coordinators.groups.ask(name, request).await.settled().await? {
+        GroupReply::DescribeShareGroup(it) => ((it.error_code == 0).then_some(it.group_epoch), !it.members.is_empty()),
+        reply => unreachable!("{reply:?} answers another question"),
+    };
+    let mut present = start_offsets(node, name, steps).await?;
+
+    let raised = |step: &Step| Some((step.partition, step.start_offset(present.get(&step.partition).copied())?));
+    let start_offsets: BTreeMap<Partition, Offset> = steps.iter().filter_map(raised).collect();
+    if !has_members && !start_offsets.is_empty() {
+        let groups = &node.coordinators.share_groups;
+        let begun = groups.ask(name, ShareStateRequest::Copy { epoch, start_offsets }).await?;
+        if let ShareStateStep::Initialize(step) = begun {
+            let failures = groups.alter(&step).await?;
+            if let Some(failure) = failures.into_values().next() {
+                return Err(failure);
+            }
+            present.extend(step.start_offsets);
+        }
+    }
+    Ok(Copied { has_members, offsets: steps.iter().map(|step| present.get(&step.partition).copied()).collect() })
+}
+
+/// The start offsets that the group has here. State that the group does not know is left from an interrupted write.
+async fn start_offsets(
+    node: &Node,
+    name: &Arc<str>,
+    steps: &[Step],
+) -> Result<BTreeMap<Partition, Offset>, StateError> {
+    let mut present = BTreeMap::new();
+    let listed = node.coordinators.share_groups.ask(name, ShareStateRequest::List).await?;
+    let ShareStateStep::Partitions(initialized) = listed else { return Ok(present) };
+    let initialized: BTreeSet<Partition> = initialized.into_iter().collect();
+    let key = |&(topic_id, partition): &Partition| SharePartitionKey { group: Arc::clone(name), topic_id, partition };
+    let keys: Vec<_> = steps.iter().filter_map(|step| initialized.get(&step.partition)).map(key).collect();
+
+    for some in keys.chunks(SIDE_BY_SIDE) {
+        let mut asked = Vec::with_capacity(some.len());
+        for key in some {
+            asked.push(node.coordinators.share_states.summary(key));
+        }
+        let summaries = try_join_all(asked).await?;
+        for (key, summary) in some.iter().zip(summaries).filter(|(_, summary)| summary.start_offset >= 0) {
+            present.insert((key.topic_id, key.partition), summary.start_offset);
+        }
+    }
+    Ok(present)
+}
