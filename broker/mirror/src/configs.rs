@@ -82,7 +82,7 @@ pub fn copied(
             continue;
         };
         if config.is_set || (EFFECTIVE.contains(&key) && !planted::is(Bug::CopyOnlySetConfigs)) {
-            let invalid = || format!("the source's {key}={:.100} is invalid here; {CURE}", config.value.escape_debug());
+            let invalid = || format!("the source's {key}={:.100} is invalid here; {CURE}", config.value);
             configs.insert(key.to_owned(), valid(key, config.value).ok_or_else(invalid)?);
         }
     }

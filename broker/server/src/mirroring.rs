@@ -1,7 +1,7 @@
 //! Runs the mirrors of the metadata on this broker. `milena_mirror` makes their decisions.
 //!
-//! Each mirror has a [`Link`] with three tasks: [`copying`] for the partitions that this broker leads, [`groups`] for the groups
-//! that it coordinates, and [`admin`] for topics, configs and ACLs. The supervisor ends them when the mirror's keys change, when it is
+//! Each mirror has a `Link` with three tasks: `copying` for the partitions that this broker leads, `groups` for the groups
+//! that it coordinates, and `admin` for topics, configs and ACLs. The supervisor ends them when the mirror's keys change, when it is
 //! deleted, and when the broker stops. Without a mirror there is only one task, which waits for the metadata.
 
 mod acls;
