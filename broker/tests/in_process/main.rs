@@ -11,6 +11,7 @@ mod broker_configs;
 #[path = "../client/mod.rs"]
 mod client;
 mod cluster;
+mod cluster_mirrors;
 mod config;
 mod coordinator_runtime;
 mod disk_trouble;
