@@ -122,6 +122,13 @@ impl Client {
         Self { ensemble: Some(connect_string.to_owned()), ..Self::new(settings, Vec::new(), Servers::Brokers, warn) }
     }
 
+    /// Another client of the same cluster, without connections.
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        let fork = Self::new(self.settings.clone(), self.bootstrap.clone(), self.servers, self.warn);
+        Self { ensemble: self.ensemble.clone(), ..fork }
+    }
+
     /// Which servers this client was given.
     pub fn servers(&self) -> Servers {
         self.servers

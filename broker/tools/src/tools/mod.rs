@@ -47,6 +47,7 @@ tools! {
     "log-dirs" => log_dirs, LogDirsCommand, "Show how large partitions are, and in which directories";
     "leader-election" => leader_election, LeaderElectionCommand, "Elect preferred leaders, or replicas that are not in sync";
     "reassign-partitions" => reassign_partitions, ReassignPartitionsCommand, "Move replicas between brokers and between log dirs";
+    "cluster-mirrors" => cluster_mirrors, ClusterMirrorCommand, "Copy another cluster with equal offsets, compare both, and cut over";
     "replica-verification" => replica_verification, ReplicaVerificationTool, "Compare the records of replicas";
     "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find those that hang";
     "delete-records" => delete_records, DeleteRecordsCommand, "Delete the records before an offset";

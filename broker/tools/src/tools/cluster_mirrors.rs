@@ -1,0 +1,254 @@
+//! `kafka-cluster-mirrors.sh`, with the names of KIP-1279. No Kafka has the tool yet, so its output is Milena's own.
+
+mod describe;
+mod session;
+mod stop;
+mod verify;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_client::{
+    Error,
+    mirrors::{Change, Request, State},
+};
+use milena_mirror::secrets::{FILE_KEYS, embed};
+
+use crate::{
+    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
+    shell::{End, Shell},
+};
+use session::{Patterns, Session, counted, printable, refusal, section};
+
+const OPTIONS: &[Opt] = &[
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
+    value(&["mirror"], "name", "The mirror. --list and --describe show all without it."),
+    flag(&["create"], "Create a mirror from --mirror-config. It copies nothing before --start."),
+    flag(&["alter"], "Replace all keys of a mirror with those of --mirror-config."),
+    flag(&["start"], "Mirror the topics that match --topics, also those that appear later."),
+    flag(&["list"], "List the mirrors."),
+    flag(&["describe"], "Show states, ends, lag and troubles."),
+    flag(&["pause"], "Hold the copy, and its log start."),
+    flag(&["resume"], "Go on after a pause, a failure or an interrupted --stop."),
+    flag(&["stop"], "Cut over: wait for the last records, then make the topics writable."),
+    flag(&["recover"], "Delete the copy of failed topics, and copy them again."),
+    flag(&["verify"], "Compare both clusters. The exit code is 1 unless they are equal."),
+    flag(&["delete"], "Delete a mirror whose topics are all stopped. The topics stay."),
+    value(
+        &["mirror-config"],
+        "file",
+        "Properties file with the source's bootstrap.servers, a client's security keys, and mirror.* keys.",
+    ),
+    value(&["topics"], "regex", "The topics; all by default. May be repeated."),
+    value(&["exclude"], "regex", "start: topics to leave out. May be repeated."),
+    flag(&["force"], "stop: do not wait for the source, and abort open transactions."),
+    flag(&["json"], "describe: print everything as JSON."),
+    flag(&["yes"], "recover: do not ask."),
+];
+
+/// The options that only some actions take.
+const DETAILS: [&str; 6] = ["mirror-config", "topics", "exclude", "force", "json", "yes"];
+
+/// Each action, the details that it needs, and those that it may have.
+const ACTIONS: [(&str, &[&str], &[&str]); 11] = [
+    ("create", &["mirror-config"], &[]),
+    ("alter", &["mirror-config"], &[]),
+    ("start", &["topics"], &["exclude"]),
+    ("list", &[], &[]),
+    ("describe", &[], &["topics", "json"]),
+    ("pause", &[], &["topics"]),
+    ("resume", &[], &["topics"]),
+    ("stop", &[], &["topics", "force"]),
+    ("recover", &["topics"], &["yes"]),
+    ("verify", &[], &["topics", "mirror-config"]),
+    ("delete", &[], &[]),
+];
+
+pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
+    let options =
+        Options::parse("This tool copies another cluster with equal offsets, and cuts over.", OPTIONS, arguments)?;
+    let action = action(&options)?;
+    let name = if ["list", "describe"].contains(&action) {
+        options.value("mirror")?
+    } else {
+        Some(options.required("mirror")?)
+    };
+    let config = match options.value("mirror-config")? {
+        Some(file) if action == "verify" => {
+            let mut config = shell.properties(file)?;
+            shell.resolve(&mut config)?;
+            Some(config)
+        }
+        // The brokers resolve references, so that the metadata holds no secret that a provider has.
+        Some(file) => Some(with_files(shell.properties(file)?)?),
+        None => None,
+    };
+    let topics = Patterns::new(if options.has("topics") { options.values("topics") } else { vec![".*"] })?;
+    let exclude = Patterns::new(options.values("exclude"))?;
+
+    let session = &mut Session { client: shell.client(&options)?, shell, name: name.map(str::to_owned), topics };
+    let done = match action {
+        "create" | "alter" => configure(session, action, config.unwrap_or_default()).await,
+        "start" => Box::pin(start(session, &exclude)).await,
+        "list" | "describe" => Box::pin(describe::run(session, &options)).await,
+        "pause" => change(session, Change::Pause, "Paused").await,
+        "resume" => change(session, Change::Resume, "Resumed").await,
+        "stop" if options.has("force") => Box::pin(stop::force(session)).await,
+        "stop" => Box::pin(stop::run(session)).await,
+        "recover" => Box::pin(recover(session, &options)).await,
+        "verify" => Box::pin(verify::run(session, config)).await,
+        _ => delete(session).await,
+    };
+    done.map_err(|error| End::failed(printable(&error.message)))
+}
+
+fn action(options: &Options) -> Result<&'static str, End> {
+    let names = ACTIONS.map(|(name, ..)| name);
+    let given = options.only_one_of(&names);
+    let Some((action, needed, allowed)) = ACTIONS.into_iter().find(|(name, ..)| Some(*name) == given) else {
+        return Err(options.usage(format!("Command must include exactly one action: --{}", names.join(", --"))));
+    };
+    // A pattern that the shell has expanded must not select only its first topic.
+    if let Some(word) = options.words().next() {
+        return Err(End::failed(format!("'{word}' belongs to no option. Put a pattern in quotes.")));
+    }
+    for detail in DETAILS {
+        if needed.contains(&detail) && !options.has(detail) {
+            return Err(options.usage(format!("Missing required argument \"[{detail}]\"")));
+        }
+        if !needed.contains(&detail) && !allowed.contains(&detail) {
+            options.excludes(action, &[detail])?;
+        }
+    }
+    Ok(action)
+}
+
+/// Puts the contents of keystores in place of their paths, so that no broker needs the files.
+fn with_files(mut config: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, End> {
+    for key in FILE_KEYS {
+        let path = config.get(key).map_or("", |path| path.trim());
+        if path.is_empty() || path.contains("${") {
+            continue;
+        }
+        let bytes = std::fs::read(path).map_err(|error| End::failed(format!("{key}: {path}: {error}")))?;
+        embed(&mut config, key, &bytes);
+    }
+    Ok(config)
+}
+
+async fn configure(session: &mut Session<'_>, action: &str, config: BTreeMap<String, String>) -> Result<(), Error> {
+    let mirror = session.name().to_owned();
+    let (line, request) = match action {
+        "create" => (format!("Created mirror {mirror}."), Request::CreateClusterMirror { mirror, config }),
+        _ => (format!("Altered mirror {mirror}."), Request::AlterClusterMirror { mirror, config }),
+    };
+    session.ask(&request).await?;
+    session.say([line]);
+    Ok(())
+}
+
+async fn delete(session: &mut Session<'_>) -> Result<(), Error> {
+    let mirror = session.name().to_owned();
+    let line = format!("Deleted mirror {mirror}. Its topics stay.");
+    session.ask(&Request::DeleteClusterMirror { mirror }).await?;
+    session.say([line]);
+    Ok(())
+}
+
+async fn change(session: &mut Session<'_>, change: Change, verb: &str) -> Result<(), Error> {
+    let topics = session.change(change).await?;
+    if topics.is_empty() {
+        return Err(session.no_topics());
+    }
+    session.say(section(&format!("{verb} {}:", counted(topics.len(), "topic")), topics));
+    Ok(())
+}
+
+async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Error> {
+    let before: BTreeSet<String> = session.mirror().await?.topics.into_iter().map(|topic| topic.name).collect();
+    let (mirror, include) = (session.name().to_owned(), session.topics.texts.clone());
+    session.ask(&Request::StartMirrorTopics { mirror, include, exclude: exclude.texts.clone() }).await?;
+    let failure = session.refresh().await?;
+    let mirror = session.mirror().await?;
+
+    let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
+    let began: Vec<String> =
+        mirrored.iter().filter(|name| !before.contains(**name)).map(|name| (*name).to_owned()).collect();
+    if began.is_empty() {
+        session.say(["No new topic began. Matching topics begin when they appear at the source.".to_owned()]);
+    }
+    session.say(section(&format!("Started to mirror {}:", counted(began.len(), "topic")), began));
+    session.say(describe::problems(&mirror));
+    session.say(failure.clone());
+
+    let troubled = mirror.troubles.iter().filter_map(|trouble| trouble.topic.as_deref());
+    let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed).map(|topic| &*topic.name);
+    let refused = troubled.filter(|name| !mirrored.contains(name)).chain(failed);
+    let refused: BTreeSet<&str> = refused.filter(|name| !exclude.matches(name)).collect();
+    if !refused.is_empty() {
+        return Err(refusal(format!("{} could not begin.", counted(refused.len(), "topic"))));
+    }
+    if failure.is_some() && mirrored.is_empty() {
+        return Err(refusal("No topic could begin. The patterns are stored, and the brokers try again."));
+    }
+    Ok(())
+}
+
+async fn recover(session: &mut Session<'_>, options: &Options) -> Result<(), Error> {
+    let mut failed = session.mirror().await?.topics;
+    failed.retain(|topic| topic.state == State::Failed);
+    if failed.is_empty() {
+        return Err(refusal("No failed topic matches. --recover deletes only the copy of failed topics."));
+    }
+
+    session.say(["This deletes these topics here, with all their records and group offsets:".to_owned()]);
+    session.say(failed.iter().map(|topic| {
+        let reason = topic.reason.as_deref().unwrap_or("failed");
+        format!("  {} ({}): {reason}", topic.name, counted(topic.partitions.len(), "partition"))
+    }));
+    session.say([
+        "Records that the source no longer has are lost. The mirror then copies what the source has.".to_owned()
+    ]);
+    if !options.has("yes") {
+        session.say(["Delete them? (y/n)".to_owned()]);
+        let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+        if !["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()) {
+            return Err(refusal("Nothing is deleted. --yes deletes without asking."));
+        }
+    }
+
+    // The request names each topic, so that one that fails meanwhile stays.
+    for some in failed.chunks(50) {
+        let names: Vec<String> = some.iter().map(|topic| regex::escape(&topic.name)).collect();
+        let (mirror, topics) = (session.name().to_owned(), vec![names.join("|")]);
+        session.ask(&Request::ChangeMirrorTopics { mirror, topics, change: Change::Recover }).await?;
+    }
+    session.say([format!("Deleted the copy of {}.", counted(failed.len(), "topic"))]);
+    let failure = session.refresh().await?;
+    session.say(failure);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(line: &str) -> Result<&'static str, String> {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        action(&Options::parse("", OPTIONS, &words).unwrap()).map_err(|end| end.stderr)
+    }
+
+    #[test]
+    fn an_action_takes_only_its_own_options() {
+        assert_eq!(check("--stop --force --topics a --topics b"), Ok("stop"));
+        for (line, message) in [
+            ("--stop --pause", "exactly one action"),
+            ("--recover --yes", "Missing required argument \"[topics]\""),
+            ("--stop --exclude a", "can't be used with option \"[exclude]\""),
+            ("--delete --topics a", "can't be used with option \"[topics]\""),
+            ("--stop --topics a b", "'b' belongs to no option"),
+        ] {
+            assert!(check(line).unwrap_err().contains(message), "{line}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! What all actions share: the requests about one mirror, and output that is safe for a terminal.
+
+use milena_client::{
+    Client, Error,
+    mirrors::{Answer, Change, Mirror, Request},
+    pattern::Pattern,
+};
+
+use crate::shell::Shell;
+
+/// The most lines that a list prints.
+const LINES_MAX: usize = 50;
+const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
+
+/// The values of `--topics` or `--exclude`.
+pub(super) struct Patterns {
+    pub(super) texts: Vec<String>,
+    compiled: Vec<Pattern>,
+}
+
+impl Patterns {
+    pub(super) fn new(texts: Vec<&str>) -> Result<Self, Error> {
+        let compiled = texts.iter().copied().map(Pattern::new).collect::<Result<_, _>>()?;
+        Ok(Self { texts: texts.into_iter().map(str::to_owned).collect(), compiled })
+    }
+
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        self.compiled.iter().any(|pattern| pattern.matches(topic))
+    }
+}
+
+/// One run of the command.
+pub(super) struct Session<'a> {
+    pub(super) client: Client,
+    pub(super) shell: &'a mut Shell,
+    /// Only `--list` and `--describe` may name no mirror.
+    pub(super) name: Option<String>,
+    pub(super) topics: Patterns,
+}
+
+impl Session<'_> {
+    pub(super) fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn say(&mut self, lines: impl IntoIterator<Item = String>) {
+        for line in lines {
+            self.shell.say(printable(&line));
+        }
+        self.shell.flush();
+    }
+
+    pub(super) async fn ask(&mut self, request: &Request) -> Result<Answer, Error> {
+        Box::pin(self.client.operation("clusterMirrors", async |client| client.ask_about_mirrors(request).await)).await
+    }
+
+    /// Changes the selected topics, and returns their names.
+    pub(super) async fn change(&mut self, change: Change) -> Result<Vec<String>, Error> {
+        let (mirror, topics) = (self.name().to_owned(), self.topics.texts.clone());
+        Ok(self.ask(&Request::ChangeMirrorTopics { mirror, topics, change }).await?.topics)
+    }
+
+    /// The named mirror, or all.
+    pub(super) async fn whole_mirrors(&mut self) -> Result<Vec<Mirror>, Error> {
+        let name = self.name.clone();
+        let described =
+            self.client.operation("describeClusterMirrors", async |client| client.mirrors(name.as_deref()).await);
+        let mirrors = Box::pin(described).await?;
+        if mirrors.is_empty() {
+            // This fails if the broker cannot have any.
+            self.ask(&Request::DescribeClusterMirrors { mirror: name.clone() }).await?;
+            if let Some(name) = name {
+                return Err(refusal(format!("There is no mirror {name}.")));
+            }
+        }
+        Ok(mirrors)
+    }
+
+    /// The same, with only the selected topics and their troubles.
+    pub(super) async fn mirrors(&mut self) -> Result<Vec<Mirror>, Error> {
+        let mut mirrors = self.whole_mirrors().await?;
+        for mirror in &mut mirrors {
+            mirror.topics.retain(|topic| self.topics.matches(&topic.name));
+            mirror.troubles.retain(|trouble| trouble.topic.as_deref().is_none_or(|topic| self.topics.matches(topic)));
+        }
+        Ok(mirrors)
+    }
+
+    pub(super) async fn mirror(&mut self) -> Result<Mirror, Error> {
+        Ok(self.mirrors().await?.pop().unwrap_or_default())
+    }
+
+    /// Makes all brokers copy topics, configs, ACLs and group offsets. Returns why one of them could not.
+    pub(super) async fn refresh(&mut self) -> Result<Option<String>, Error> {
+        let name = self.name().to_owned();
+        match Box::pin(self.client.refresh_mirror(&name)).await.map(|mut failures| failures.pop_first()) {
+            Ok(None) => Ok(None),
+            Ok(Some((_, error))) if error.is(CLUSTER_AUTHORIZATION_FAILED) => Err(error),
+            Ok(Some((broker, error))) => Ok(Some(format!("Broker {broker} could not refresh the mirror: {error}"))),
+            Err(error) if error.is_retriable => Ok(Some(format!("No broker could refresh the mirror: {error}"))),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) fn no_topics(&self) -> Error {
+        refusal(format!("The mirror {} has no such topic: {}", self.name(), self.topics.texts.join(" ")))
+    }
+}
+
+/// An error of the command itself.
+pub(super) fn refusal(message: impl Into<String>) -> Error {
+    Error::local("InvalidRequestException", message)
+}
+
+/// Whether nobody answered in time, or the error may pass for another reason.
+pub(super) fn may_pass(error: &Error) -> bool {
+    error.is_retriable || error.class.ends_with(".TimeoutException")
+}
+
+/// A line without characters that control a terminal or the direction of text. The source chooses names and messages.
+pub(super) fn printable(line: &str) -> String {
+    line.replace(
+        |char: char| char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'),
+        "?",
+    )
+}
+
+/// Such as `1 topic` or `2 topics`.
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// A title and the first of its lines; nothing without lines.
+pub(super) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut lines = lines.into_iter();
+    let mut shown: Vec<String> = lines.by_ref().take(LINES_MAX).map(|line| format!("  {line}")).collect();
+    if !shown.is_empty() {
+        shown.insert(0, title.to_owned());
+    }
+    match lines.count() {
+        0 => {}
+        more => shown.push(format!("  and {more} more")),
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_source_cannot_control_the_terminal() {
+        assert_eq!(printable("a\u{1b}[2J\n\u{9b}\u{202e}ü"), "a?[2J???ü");
+    }
+
+    #[test]
+    fn a_long_list_is_cut() {
+        let lines = section("Title", (0..10_000).map(|number| number.to_string()));
+        assert_eq!((lines.len(), &*lines[1], &*lines[51]), (52, "  0", "  and 9950 more"));
+        assert!(section("Title", []).is_empty());
+    }
+}

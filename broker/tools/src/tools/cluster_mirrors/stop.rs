@@ -1,0 +1,313 @@
+//! `--stop`: takes the steps that `milena_mirror::cutover` decides. With `--force` it needs no source.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use milena_client::{
+    Error,
+    mirrors::{Change, Mirror, State, Topic, Transaction},
+};
+use milena_mirror::cutover::{CutOver, Step, ending};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    describe::{is_copied, problems, rows, seconds, servers},
+    session::{Session, counted, may_pass, refusal, section},
+};
+
+/// The pause between two descriptions.
+const POLL: Duration = Duration::from_millis(250);
+/// How often the command says what it waits for.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the command waits for the source while it has changed nothing.
+const FIRST_REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the command tries to copy the group offsets of stopped topics.
+const LAST_REFRESH_TIMEOUT: Duration = Duration::from_mins(2);
+/// How often in a row a change may be refused. A topic may have begun or failed since the last description.
+const REFUSALS_MAX: u32 = 8;
+/// The most topics in the printed ACL command.
+const FENCED_TOPICS_MAX: usize = 100;
+
+/// Takes steps that may fail for a while, and says what it waits for.
+#[derive(Default)]
+struct Waiting {
+    said_at: Option<Instant>,
+    refusals: u32,
+}
+
+impl Waiting {
+    async fn pause(&mut self, session: &mut Session<'_>, lines: Vec<String>, time: Duration) {
+        if !lines.is_empty() && self.said_at.is_none_or(|said| said.elapsed() >= REPORT_INTERVAL) {
+            session.say(lines);
+            self.said_at = Some(Instant::now());
+        }
+        sleep(time).await;
+    }
+
+    /// The value, or `None` after a pause if the error may pass.
+    async fn outlast<T>(&mut self, session: &mut Session<'_>, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+        match outcome {
+            Err(error) if may_pass(&error) => {
+                self.pause(session, vec![format!("Waiting for this cluster: {error}")], POLL).await;
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// The selected topics, as soon as a broker answers.
+    async fn topics(&mut self, session: &mut Session<'_>) -> Result<Vec<Topic>, Error> {
+        loop {
+            let outcome = session.mirror().await;
+            match self.outlast(session, outcome).await? {
+                Some(mirror) if mirror.topics.is_empty() => return Err(session.no_topics()),
+                Some(mirror) => return Ok(mirror.topics),
+                None => {}
+            }
+        }
+    }
+
+    async fn change(&mut self, session: &mut Session<'_>, change: Change) -> Result<bool, Error> {
+        let outcome = session.change(change).await;
+        self.refusals = if outcome.as_ref().is_err_and(|error| !may_pass(error)) { self.refusals + 1 } else { 0 };
+        if (1..REFUSALS_MAX).contains(&self.refusals) {
+            sleep(POLL).await;
+            return Ok(false);
+        }
+        Ok(self.outlast(session, outcome).await?.is_some())
+    }
+
+    async fn refresh(&mut self, session: &mut Session<'_>) -> Result<bool, Error> {
+        let Some(failure) = session.refresh().await? else { return Ok(true) };
+        let line = format!("Waiting for the source's topics and group offsets. {failure}");
+        self.pause(session, vec![line], Duration::from_secs(1)).await;
+        Ok(false)
+    }
+}
+
+pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
+    let mirror = session.mirror().await?;
+    // A matching topic that could not begin is left at the source.
+    session.say(problems(&mirror));
+    session.say(warnings(&mirror));
+
+    let (mut cut_over, mut waiting, began) = (CutOver::default(), Waiting::default(), Instant::now());
+    let now_ms = || began.elapsed().as_millis() as i64;
+    let count = loop {
+        let topics = waiting.topics(session).await?;
+        let step = cut_over.next(&topics, now_ms());
+        let is_taken = match &step {
+            Step::Refresh => waiting.refresh(session).await?,
+            Step::Stop => waiting.change(session, Change::Stop).await?,
+            Step::End => waiting.change(session, Change::End).await?,
+            Step::Wait(lines) => {
+                waiting.pause(session, lines.clone(), POLL).await;
+                true
+            }
+            Step::Done => break topics.len(),
+            Step::GiveUp(reason) => return Err(given_up(reason, &topics)),
+        };
+        if is_taken {
+            if step == Step::Stop {
+                session.say([
+                    "The topics are STOPPING. Restart their producers with this cluster's address now.".to_owned()
+                ]);
+            }
+            cut_over.confirm(&step, &topics, now_ms());
+        } else if began.elapsed() >= FIRST_REFRESH_TIMEOUT
+            && step == Step::Refresh
+            && topics.iter().all(|it| it.state != State::Stopping)
+        {
+            let source = servers(&mirror);
+            return Err(refusal(format!(
+                "The cut-over has not begun, because the mirror cannot read all of {source}. --force needs no source."
+            )));
+        }
+    };
+    session.say([format!("Stopped {}. They take writes here.", counted(count, "topic"))]);
+
+    let give_up = Instant::now() + LAST_REFRESH_TIMEOUT;
+    while !waiting.refresh(session).await? {
+        if Instant::now() >= give_up {
+            return Err(refusal(
+                "The last group offsets could not be copied. Run --stop again before more groups move.",
+            ));
+        }
+    }
+    session
+        .say(["Copied the last group offsets. --describe shows late writes at the source until --delete.".to_owned()]);
+    Ok(())
+}
+
+fn given_up(reason: &str, topics: &[Topic]) -> Error {
+    let stopping = topics.iter().filter(|topic| topic.state == State::Stopping && !topic.is_ending).count();
+    let others = match stopping {
+        0 => String::new(),
+        _ => format!(" Still STOPPING: {}; --resume undoes that.", counted(stopping, "topic")),
+    };
+    let reason = reason.trim_end_matches('.');
+    refusal(format!(
+        "The cut-over cannot go on. {reason}. Run --stop again after the cure, or for other topics.{others}"
+    ))
+}
+
+/// What an operator must know before the topics take writes.
+fn warnings(mirror: &Mirror) -> Vec<String> {
+    let open: Vec<&Topic> = mirror.topics.iter().filter(|topic| topic.state != State::Stopped).collect();
+    if open.is_empty() {
+        return Vec::new();
+    }
+    let quoted = |word: &str| format!("'{}'", word.replace('\'', "'\\''"));
+    let topics: Vec<String> =
+        open.iter().take(FENCED_TOPICS_MAX).map(|it| format!("--topic {}", quoted(&it.name))).collect();
+    let (source, topics) = (quoted(servers(mirror)), topics.join(" "));
+    let mut lines = vec![
+        "Only an ACL keeps producers from writing to the source. The mirror does not copy this one:".to_owned(),
+        format!(
+            "  kafka-acls.sh --bootstrap-server {source} --add --deny-principal 'User:*' --operation Write {topics}"
+        ),
+    ];
+    if open.len() > FENCED_TOPICS_MAX {
+        lines.push(format!("  Add the other {} topics, or use --topic '*' for all.", open.len() - FENCED_TOPICS_MAX));
+    }
+    lines.extend(
+        [
+            "With allow.everyone.if.no.acl.found, a topic's first ACL also locks out its readers and this mirror. Allow them first.",
+            "After the first write here, there is no way back to a hosted Kafka with equal offsets.",
+        ]
+        .map(str::to_owned),
+    );
+    lines
+}
+
+pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
+    let mut waiting = Waiting::default();
+    let mirror = session.mirror().await?;
+    if mirror.topics.is_empty() {
+        return Err(session.no_topics());
+    }
+    session.say(warnings(&mirror));
+    session.say(section("The last known lag:", last_lag(&mirror.topics)));
+    while !waiting.change(session, Change::Force).await? {}
+
+    let mut aborted = Aborted::default();
+    let topics = loop {
+        let topics = waiting.topics(session).await?;
+        aborted.take(&topics);
+        let Step::Wait(lines) = ending(&topics) else { break topics };
+        // A topic that began meanwhile, or whose stop another command has undone, would never end.
+        if topics.iter().any(|topic| topic.state != State::Stopped && !topic.is_ending) {
+            waiting.change(session, Change::Force).await?;
+        }
+        waiting.pause(session, lines, POLL).await;
+    };
+    session.say(aborted.lines(&mirror.topics));
+    session.say([format!("Stopped {} by force. They take writes here.", counted(topics.len(), "topic"))]);
+    Ok(())
+}
+
+/// A line for the partitions without lag, and one for each other.
+fn last_lag(topics: &[Topic]) -> Vec<String> {
+    let (mut lines, mut caught_up) = (Vec::new(), 0);
+    for (topic, partition) in rows(topics).filter(is_copied) {
+        let known = partition.progress.as_ref().and_then(|it| Some((it.source_end?.saturating_sub(it.end).max(0), it)));
+        let text = match known {
+            None => "unknown".to_owned(),
+            Some((0, progress)) if progress.lag_records.is_some() => {
+                caught_up += 1;
+                continue;
+            }
+            Some((lag, progress)) => {
+                let time =
+                    progress.lag_ms.map_or_else(|| "an unknown time".to_owned(), |it| format!("{} s", seconds(it)));
+                format!("{lag} records and {time} at the source's last answer; what it took since then is unknown")
+            }
+        };
+        lines.push(format!("{}-{}: {text}", topic.name, partition.index));
+    }
+    if caught_up > 0 {
+        lines.insert(0, format!("0 records in {}", counted(caught_up, "partition")));
+    }
+    lines
+}
+
+/// The transactions that leaders have reported as aborted, by partition. A leader forgets them when it stops leading.
+#[derive(Default)]
+struct Aborted(BTreeMap<(String, i32), Vec<Transaction>>);
+
+impl Aborted {
+    fn take(&mut self, topics: &[Topic]) {
+        for (topic, partition) in rows(topics) {
+            if let Some(progress) = partition.progress.as_ref().filter(|it| !it.aborted_transactions.is_empty()) {
+                self.0.insert((topic.name.clone(), partition.index), progress.aborted_transactions.clone());
+            }
+        }
+    }
+
+    /// `before` has the topics as they were before the cut-over.
+    fn lines(&self, before: &[Topic]) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (topic, partition) in rows(before) {
+            let name = format!("{}-{}", topic.name, partition.index);
+            let (verb, transactions) = match (self.0.get(&(topic.name.clone(), partition.index)), &partition.progress) {
+                (Some(aborted), _) => ("Aborted", aborted),
+                (None, _) if !is_copied(&(topic, partition)) => continue,
+                (None, Some(progress)) => {
+                    ("Open before the cut-over, and probably aborted", &progress.open_transactions)
+                }
+                (None, None) => {
+                    lines.push(format!("It is unknown whether transactions were aborted in {name}."));
+                    continue;
+                }
+            };
+            lines.extend(transactions.iter().map(|Transaction { producer_id, producer_epoch, first_offset }| {
+                format!("{verb}: the transaction of producer {producer_id} (epoch {producer_epoch}) in {name} from offset {first_offset}")
+            }));
+        }
+        if lines.is_empty() {
+            lines.push("No transaction was aborted.".to_owned());
+        }
+        lines.push(
+            "Partitions end at different moments, so a committed transaction may have survived only in part."
+                .to_owned(),
+        );
+        lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_client::mirrors::{Partition, Progress};
+
+    use super::*;
+
+    fn topics(progress: [Option<Progress>; 3]) -> Vec<Topic> {
+        let partitions =
+            (0..).zip(progress).map(|(index, progress)| Partition { index, progress, ..Partition::default() });
+        vec![Topic { name: "t".to_owned(), partitions: partitions.collect(), ..Topic::default() }]
+    }
+
+    #[test]
+    fn old_knowledge_is_not_printed_as_no_lag() {
+        let old = Progress { end: 5, source_end: Some(5), ..Progress::default() };
+        let lines = last_lag(&topics([Some(Progress { lag_records: Some(0), ..old.clone() }), Some(old), None]));
+        assert_eq!((&*lines[0], &*lines[2]), ("0 records in 1 partition", "t-2: unknown"));
+        assert!(lines[1].starts_with("t-1: 0 records") && lines[1].ends_with("is unknown"), "{lines:?}");
+    }
+
+    #[test]
+    fn a_transaction_is_printed_even_if_its_leader_has_forgotten_it() {
+        let transactions = vec![Transaction { producer_id: 7, producer_epoch: 1, first_offset: 3 }];
+        let open = Progress { open_transactions: transactions.clone(), ..Progress::default() };
+        let mut aborted = Aborted::default();
+        aborted.take(&topics([
+            Some(Progress { aborted_transactions: transactions, ..Progress::default() }),
+            None,
+            None,
+        ]));
+        aborted.take(&topics([Some(Progress::default()), None, None]));
+
+        let lines = aborted.lines(&topics([Some(open.clone()), Some(open), None]));
+        assert_eq!(lines[0], "Aborted: the transaction of producer 7 (epoch 1) in t-0 from offset 3");
+        assert!(lines[1].starts_with("Open before") && lines[2].contains("unknown"), "{lines:?}");
+    }
+}

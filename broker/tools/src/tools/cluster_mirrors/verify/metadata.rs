@@ -1,0 +1,265 @@
+//! Reads the configs, ACLs and group offsets of both clusters, for `milena_mirror::verify::metadata`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use kafka_protocol::messages::{
+    DescribeAclsRequest, DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResourceResult,
+};
+use milena_client::{
+    Client, Error, GroupKind, To, TopicPartition, check,
+    error::code,
+    groups,
+    mirrors::{Mirror, State, Topic},
+    share_groups, text,
+};
+use milena_metadata::{
+    acl::{Acl, AclOperation, PatternType, Permission, ResourceType},
+    decide::is_internal,
+};
+use milena_mirror::{
+    acls::{self, Here},
+    configs,
+    settings::Settings,
+    verify::{
+        Finding,
+        metadata::{compare_acls, compare_configs, is_compacted, offset_difference},
+    },
+};
+use tokio::time::{Instant, sleep};
+
+use crate::tools::cluster_mirrors::session::{Patterns, counted, may_pass, refusal};
+
+const TOPIC_RESOURCE: i8 = 2;
+const SECURITY_DISABLED: i16 = 54;
+const TOPICS_PER_REQUEST: usize = 500;
+/// How long the mirror may take to copy a group's offsets.
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Each finding with what it concerns.
+pub(super) type Findings = Vec<(String, Finding)>;
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// A group with its offsets at the source.
+pub(super) struct Group {
+    name: String,
+    kind: GroupKind,
+    offsets: Offsets,
+}
+
+/// Both clusters, and what was found so far.
+pub(super) struct Comparison<'a> {
+    mirror: &'a Mirror,
+    settings: Settings,
+    pub(super) source: &'a mut Client,
+    pub(super) copy: &'a mut Client,
+    pub(super) findings: &'a mut Findings,
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(
+        mirror: &'a Mirror,
+        source: &'a mut Client,
+        copy: &'a mut Client,
+        findings: &'a mut Findings,
+    ) -> Result<Self, Error> {
+        let config: BTreeMap<String, String> =
+            mirror.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
+        Ok(Self { mirror, settings: Settings::parse(&config).map_err(refusal)?, source, copy, findings })
+    }
+
+    fn add(&mut self, subject: &str, findings: impl IntoIterator<Item = Finding>) {
+        self.findings.extend(findings.into_iter().map(|finding| (subject.to_owned(), finding)));
+    }
+
+    /// Compares the configs, and returns the topics that one of the clusters compacts.
+    pub(super) async fn configs(&mut self, topics: &[&Topic]) -> Result<BTreeSet<String>, Error> {
+        let mut compacted = BTreeSet::new();
+        for some in topics.chunks(TOPICS_PER_REQUEST) {
+            let mut sources = describe_configs(self.source, some).await?;
+            let mut copies = describe_configs(self.copy, some).await?;
+            for topic in some {
+                let missing = || Err(refusal("the answer lacks the topic"));
+                let (source, copy) = (
+                    sources.remove(&topic.name).unwrap_or_else(missing),
+                    copies.remove(&topic.name).unwrap_or_else(missing),
+                );
+                if [&source, &copy].into_iter().flatten().any(|rows| is_compacted(&configs::described(rows))) {
+                    compacted.insert(topic.name.clone());
+                }
+                let findings = match (&source, &copy) {
+                    (Ok(source), Ok(copy)) => compare_configs(
+                        &configs::described(source),
+                        &configs::described(copy),
+                        &self.settings,
+                        topic.state,
+                    ),
+                    (Err(error), _) => vec![Finding::Unknown(format!("its configs at the source: {error}"))],
+                    (_, Err(error)) => vec![Finding::Unknown(format!("its configs here: {error}"))],
+                };
+                self.add(&topic.name, findings);
+            }
+        }
+        Ok(compacted)
+    }
+
+    pub(super) async fn acls(&mut self, selected: &Patterns) {
+        let findings = self.acl_findings(selected).await;
+        self.add("ACLs", findings.unwrap_or_else(|error| vec![Finding::Unknown(error.message)]));
+    }
+
+    async fn acl_findings(&mut self, selected: &Patterns) -> Result<Vec<Finding>, Error> {
+        let mut here = Here { takes_networks: true, ..Here::default() };
+        for topic in &self.mirror.topics {
+            let names =
+                if topic.state == State::Stopped || topic.is_ending { &mut here.ended } else { &mut here.mirrored };
+            names.insert(topic.name.as_str());
+        }
+        if self.settings.acls.is_off() || here.mirrored.is_empty() {
+            let text = "they are not compared, because the mirror does not copy them now";
+            return Ok(vec![Finding::Note(text.to_owned())]);
+        }
+
+        let source = describe_acls(self.source).await.map_err(|error| refusal(format!("at the source: {error}")))?;
+        let ours = describe_acls(self.copy).await?;
+        let topics =
+            Box::pin(self.copy.operation("listTopics", async |client| client.topics(None, false).await)).await?;
+        let is_own = |name: &&str| !is_internal(name) && !here.mirrored.contains(name) && !here.ended.contains(name);
+        let own = topics.keys().map(String::as_str).filter(is_own).collect();
+        let here = Here { own, acls: ours.iter().collect(), ..here };
+        Ok(compare_acls(&source, &here, &self.settings, |topic| selected.matches(topic)))
+    }
+
+    /// The topics that the source copies from this cluster after a way back. Their records beyond the stop offset are not late.
+    pub(super) async fn mirrored_back(&mut self) -> BTreeSet<String> {
+        let id = Box::pin(self.copy.cluster()).await.ok().and_then(|cluster| cluster.id.clone());
+        let mut mirrors = Box::pin(self.source.mirrors(None)).await.unwrap_or_default();
+        mirrors.retain(|mirror| id.as_ref() == Some(&mirror.source_cluster_id));
+        mirrors.into_iter().flat_map(|mirror| mirror.topics).map(|topic| topic.name).collect()
+    }
+
+    /// The source's groups that the mirror copies.
+    pub(super) async fn source_groups(&mut self) -> Vec<Group> {
+        let listed = self.source.operation("listGroups", async |client| groups::list(client, &[], &[]).await);
+        let listed = Box::pin(listed).await.unwrap_or_else(|error| {
+            self.add("groups", [Finding::Unknown(format!("at the source: {error}"))]);
+            Vec::new()
+        });
+
+        let mut groups = Vec::new();
+        for group in listed {
+            let (name, kind) = (group.group_id.to_string(), GroupKind::of(&group));
+            if !self.settings.copies_group(&name) {
+                continue;
+            }
+            match offsets(self.source, &name, kind).await {
+                Ok(offsets) => groups.push(Group { name, kind, offsets }),
+                Err(error) if self.gives_up(&name, "at the source", &error) => break,
+                Err(_) => {}
+            }
+        }
+        groups
+    }
+
+    /// Waits a little for each group to have the offsets that it had at the source. `ends` has the ends of the copy.
+    pub(super) async fn groups(&mut self, mut groups: Vec<Group>, ends: &BTreeMap<&TopicPartition, i64>) {
+        for group in &mut groups {
+            group.offsets.retain(|partition, _| ends.contains_key(partition));
+        }
+        let mirror = self.mirror;
+        let moved: BTreeSet<&str> = mirror.groups.iter().filter(|it| it.has_members).map(|it| &*it.name).collect();
+        let give_up = Instant::now() + GROUPS_TIMEOUT;
+
+        for group in groups.iter().filter(|group| !group.offsets.is_empty()) {
+            let subject = format!("group {}", group.name);
+            loop {
+                let here = match offsets(self.copy, &group.name, group.kind).await {
+                    Ok(here) => here,
+                    Err(error) if self.gives_up(&group.name, "here", &error) => return,
+                    Err(_) => break,
+                };
+                let Some(text) = difference(&group.offsets, &here, ends) else { break };
+                if moved.contains(group.name.as_str()) {
+                    self.add(&subject, [Finding::Note(format!("{text}; it has members here, so nothing is copied"))]);
+                    break;
+                }
+                if Instant::now() >= give_up {
+                    self.add(&subject, [Finding::Different(text)]);
+                    break;
+                }
+                sleep(Duration::from_millis(500)).await;
+            }
+        }
+    }
+
+    /// Reports a group that cannot be read. Returns whether each further group would wait for the same timeout.
+    fn gives_up(&mut self, group: &str, place: &str, error: &Error) -> bool {
+        let others = if may_pass(error) { " and the groups after it" } else { "" };
+        self.add(&format!("group {group}{others}"), [Finding::Unknown(format!("{place}: {error}"))]);
+        may_pass(error)
+    }
+}
+
+/// The first partition in which a group is behind, and how many there are.
+fn difference(source: &Offsets, here: &Offsets, ends: &BTreeMap<&TopicPartition, i64>) -> Option<String> {
+    let mut behind = source.iter().filter_map(|(partition, offset)| {
+        Some((partition, offset_difference(*offset, here.get(partition).copied(), *ends.get(partition)?)?))
+    });
+    let (partition, text) = behind.next()?;
+    Some(format!("it is behind in {}; its offset in {partition} is {text}", counted(behind.count() + 1, "partition")))
+}
+
+async fn offsets(client: &mut Client, name: &str, kind: GroupKind) -> Result<Offsets, Error> {
+    let read = client.operation("listGroupOffsets", async |client| {
+        if kind == GroupKind::Share {
+            let positions = share_groups::positions(client, name).await?.into_iter();
+            return Ok(positions
+                .filter_map(|(partition, it)| Some((partition, it.start?.offset)))
+                .collect::<Offsets>());
+        }
+        Ok(groups::committed(client, name).await?.into_iter().map(|(partition, it)| (partition, it.offset)).collect())
+    });
+    match Box::pin(read).await {
+        Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => Ok(Offsets::new()),
+        offsets => offsets,
+    }
+}
+
+type Described = BTreeMap<String, Result<Vec<DescribeConfigsResourceResult>, Error>>;
+
+async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Described, Error> {
+    let resource = |topic: &&Topic| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(text(&topic.name))
+            .with_configuration_keys(None)
+    };
+    let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
+    let answer = client.operation("describeConfigs", async |client| client.ask(To::Any, |_| request.clone()).await);
+    let rows = Box::pin(answer).await?.results.into_iter();
+    Ok(rows.map(|row| (row.resource_name.to_string(), check(row.error_code, None).map(|()| row.configs))).collect())
+}
+
+/// A cluster without an authorizer has none.
+async fn describe_acls(client: &mut Client) -> Result<Vec<Acl>, Error> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(ResourceType::Any.id())
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(PatternType::Any.id())
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(AclOperation::Any.id())
+        .with_permission_type(Permission::Any.id());
+    let answer = client.operation("describeAcls", async |client| {
+        let answer = client.ask(To::Any, |_| request.clone()).await?;
+        check(answer.error_code, None).map(|()| answer)
+    });
+    match Box::pin(answer).await {
+        Ok(answer) => acls::described(&answer.resources).map_err(refusal),
+        Err(error) if error.is(SECURITY_DISABLED) || error.is_unsupported_version() => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,267 @@
+//! Reads one partition of one cluster as a consumer does, and keeps at most one answer.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kafka_protocol::messages::{
+    FetchRequest,
+    fetch_request::{FetchPartition, FetchTopic},
+    fetch_response::PartitionData,
+};
+use milena_client::{
+    Client, Error, To, Topic, TopicPartition, check,
+    error::code,
+    records::{Batch, corrupt},
+    topic_name,
+};
+use milena_mirror::verify::Record;
+use milena_protocol::{BatchHeader, control_record::ControlRecordType};
+use tokio::time::{Instant, sleep};
+
+const FETCH_BYTES: i32 = 4 << 20;
+/// The most bytes and records of one batch after decompression.
+const BATCH_BYTES_MAX: usize = 128 << 20;
+const BATCH_RECORDS_MAX: usize = 1 << 21;
+/// How long a broker may answer without the next batch. A tier or a quota causes empty answers.
+const EMPTY_TIMEOUT: Duration = Duration::from_mins(1);
+
+#[derive(Clone, Copy)]
+pub(super) enum Isolation {
+    Uncommitted = 0,
+    Committed = 1,
+}
+
+/// A client of one cluster, with the leaders of the topic that it has read last.
+pub(super) struct Side {
+    pub(super) client: Client,
+    /// Such as `the source`.
+    name: &'static str,
+    topic: Option<(String, Topic)>,
+}
+
+impl Side {
+    pub(super) fn new(client: Client, name: &'static str) -> Self {
+        Self { client, name, topic: None }
+    }
+
+    /// Returns at least one whole batch, if there is one.
+    async fn fetch(
+        &mut self,
+        partition: &TopicPartition,
+        offset: i64,
+        bytes_max: i32,
+        isolation: Isolation,
+    ) -> Result<PartitionData, Error> {
+        let known = &mut self.topic;
+        let fetched = self.client.operation("fetch", async |client| {
+            // After an error the leader is looked up again.
+            let topic = match known.take().filter(|(name, _)| *name == partition.topic) {
+                Some((_, topic)) => topic,
+                None => find_topic(client, &partition.topic).await?,
+            };
+            let leader = topic.leaders.get(partition.partition as usize).copied().flatten();
+            let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
+            let row = FetchPartition::default()
+                .with_partition(partition.partition)
+                .with_fetch_offset(offset)
+                .with_partition_max_bytes(bytes_max);
+            let wanted = FetchTopic::default()
+                .with_topic(topic_name(&partition.topic))
+                .with_topic_id(topic.id)
+                .with_partitions(vec![row]);
+            let request = FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![wanted]);
+
+            let answer = client.ask(To::Node(leader.node), |_| request).await?;
+            check(answer.error_code, None)?;
+            *known = Some((partition.topic.clone(), topic));
+            // A broker that throttles leaves out the partition.
+            let row = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+            let row = row.unwrap_or_else(|| PartitionData::default().with_last_stable_offset(-1));
+            check(row.error_code, None).inspect_err(|_| *known = None).map(|()| row)
+        });
+        let fetched = Box::pin(fetched).await;
+        fetched.map_err(|error| Error { message: format!("{} cannot be read: {error}", self.name), ..error })
+    }
+
+    /// The last stable offset. `offset` must be in the log, or its end.
+    pub(super) async fn stable_end(&mut self, partition: &TopicPartition, offset: i64) -> Result<i64, Error> {
+        let give_up = Instant::now() + EMPTY_TIMEOUT;
+        loop {
+            let row = self.fetch(partition, offset, 1, Isolation::Committed).await?;
+            if row.last_stable_offset >= 0 {
+                return Ok(row.last_stable_offset);
+            }
+            self.pause(offset, give_up).await?;
+        }
+    }
+
+    /// The first batch within these offsets. `None` also if retention has removed their start.
+    pub(super) async fn first_batch(
+        &mut self,
+        partition: &TopicPartition,
+        offsets: Range<i64>,
+    ) -> Result<Option<RawBatch>, Error> {
+        let mut reader = Reader { fetch_bytes: 1, ..Reader::new(self, partition, offsets, Isolation::Uncommitted) };
+        match reader.batch().await {
+            Err(error) if error.is(code::OFFSET_OUT_OF_RANGE) => Ok(None),
+            batch => batch,
+        }
+    }
+
+    async fn pause(&self, offset: i64, give_up: Instant) -> Result<(), Error> {
+        if Instant::now() >= give_up {
+            return Err(Error::local("KafkaException", format!("{} sends nothing from offset {offset} on", self.name)));
+        }
+        sleep(Duration::from_millis(100)).await;
+        Ok(())
+    }
+}
+
+async fn find_topic(client: &mut Client, name: &str) -> Result<Topic, Error> {
+    let found = client.topics(Some(&[name]), false).await?.remove(name);
+    found.unwrap_or_else(|| Err(Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None)))
+}
+
+/// A whole batch of any format.
+pub(super) struct RawBatch {
+    pub(super) header: BatchHeader,
+    pub(super) bytes: Bytes,
+}
+
+impl RawBatch {
+    pub(super) fn records(&self) -> Result<Vec<Record>, Error> {
+        let (mut scratch, mut records) = (Vec::new(), Vec::new());
+        let Some(batch) = Batch::parse(&self.bytes)? else { return Ok(records) };
+        for record in batch.records_up_to(BATCH_BYTES_MAX, &mut scratch)? {
+            let record = record?;
+            if records.len() == BATCH_RECORDS_MAX {
+                return Err(corrupt(format!("the batch at offset {} has too many records", self.header.base_offset)));
+            }
+            records.push(Record::new(record.offset, record.timestamp, record.key, record.value, record.headers()));
+        }
+        Ok(records)
+    }
+
+    pub(super) fn is_abort_marker(&self) -> Result<bool, Error> {
+        let mut scratch = Vec::new();
+        let Some(batch) = Batch::parse(&self.bytes)?.filter(|_| self.header.attributes.is_control()) else {
+            return Ok(false);
+        };
+        let marker = batch.records_up_to(BATCH_BYTES_MAX, &mut scratch)?.next().transpose()?;
+        Ok(marker.and_then(|marker| ControlRecordType::parse(marker.key?)) == Some(ControlRecordType::Abort))
+    }
+}
+
+/// A read of a range of offsets.
+pub(super) struct Reader<'a> {
+    side: &'a mut Side,
+    partition: &'a TopicPartition,
+    isolation: Isolation,
+    fetch_bytes: i32,
+    /// The offsets that are not read yet.
+    offsets: Range<i64>,
+    /// Whether each answer moves the end to its last stable offset.
+    is_tail: bool,
+    /// The rest of the last answer.
+    bytes: Bytes,
+    /// First offsets and producers of aborted transactions that have not begun yet. The next one is last.
+    aborts_ahead: Vec<(i64, i64)>,
+    aborted_producers: BTreeSet<i64>,
+    /// What [`Reader::fill`] has read.
+    pub(super) records: VecDeque<Record>,
+    /// Whether compaction has removed a record from what was read.
+    pub(super) has_gap: bool,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(
+        side: &'a mut Side,
+        partition: &'a TopicPartition,
+        offsets: Range<i64>,
+        isolation: Isolation,
+    ) -> Self {
+        Self {
+            side,
+            partition,
+            isolation,
+            fetch_bytes: FETCH_BYTES,
+            offsets,
+            is_tail: false,
+            bytes: Bytes::new(),
+            aborts_ahead: Vec::new(),
+            aborted_producers: BTreeSet::new(),
+            records: VecDeque::new(),
+            has_gap: false,
+        }
+    }
+
+    /// Reads from `start` until one answer reaches its own last stable offset. Compaction has used no record above that.
+    pub(super) fn tail(side: &'a mut Side, partition: &'a TopicPartition, start: i64) -> Self {
+        Self { is_tail: true, ..Self::new(side, partition, start..i64::MAX, Isolation::Committed) }
+    }
+
+    /// The next batch; `None` at the end.
+    pub(super) async fn batch(&mut self) -> Result<Option<RawBatch>, Error> {
+        let (give_up, mut has_fetched) = (Instant::now() + EMPTY_TIMEOUT, false);
+        while !self.offsets.is_empty() {
+            let Some(header) = Batch::parse(&self.bytes)?.map(|batch| batch.header()) else {
+                if has_fetched {
+                    self.side.pause(self.offsets.start, give_up).await?;
+                }
+                self.fetch().await?;
+                has_fetched = true;
+                continue;
+            };
+            let bytes = self.bytes.split_to(header.size_in_bytes());
+            if header.next_offset() <= self.offsets.start {
+                continue;
+            }
+
+            self.has_gap |= header.base_offset > self.offsets.start || header.records_count <= header.last_offset_delta;
+            self.offsets.start = header.next_offset();
+            return Ok((header.base_offset < self.offsets.end).then_some(RawBatch { header, bytes }));
+        }
+        Ok(None)
+    }
+
+    /// Reads until `records` has one, or to the end. Markers are left out.
+    pub(super) async fn fill(&mut self) -> Result<(), Error> {
+        while self.records.is_empty() {
+            let start = self.offsets.start;
+            let Some(batch) = self.batch().await? else { break };
+            let header = &batch.header;
+            while let Some((_, producer)) = self.aborts_ahead.pop_if(|(first, _)| *first <= header.last_offset()) {
+                self.aborted_producers.insert(producer);
+            }
+            if batch.is_abort_marker()? {
+                self.aborted_producers.remove(&header.producer_id);
+            } else if !header.attributes.is_control() {
+                let is_aborted =
+                    header.attributes.is_transactional() && self.aborted_producers.contains(&header.producer_id);
+                for mut record in batch.records()?.into_iter().filter(|record| record.offset >= start) {
+                    record.aborted_producer = is_aborted.then_some(header.producer_id);
+                    self.records.push_back(record);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn fetch(&mut self) -> Result<(), Error> {
+        let row = self.side.fetch(self.partition, self.offsets.start, self.fetch_bytes, self.isolation).await?;
+        if self.is_tail && row.last_stable_offset >= 0 {
+            self.offsets.end = row.last_stable_offset;
+        }
+        self.aborts_ahead =
+            row.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id.0)).collect();
+        self.aborts_ahead.sort_by_key(|abort| Reverse(*abort));
+        self.aborted_producers.clear();
+        self.bytes = row.records.unwrap_or_default();
+        Ok(())
+    }
+}
