@@ -86,3 +86,38 @@ groups:
         annotations:
           summary: "The lag of {{ $labels.consumergroup }} on {{ $labels.topic }} is {{ $value }} and grows."
           action: "milena consumer-groups --describe (or share-groups, or streams-groups) shows whether the group has members. Start or add consumers before retention deletes the records."
+      - alert: MilenaMirrorFailed
+        expr: max by (job, mirror) (milena_mirror_topics{state="FAILED"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} topics of the mirror {{ $labels.mirror }} have failed, and are no longer copied."
+          action: "milena doctor names each topic and the reason (docs/mirroring.md)."
+      - alert: MilenaMirrorLateRecords
+        expr: sum by (job, mirror, topic) (milena_mirror_late_records) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of the mirror {{ $labels.mirror }} has {{ $value }} records in {{ $labels.topic }} beyond the cut-over."
+          action: "Find the producer that still writes to the source, and move it. Send these records again if they matter."
+      - alert: MilenaMirrorTrouble
+        expr: sum by (job, mirror) (milena_mirror_troubles) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} cannot copy everything."
+          action: "milena doctor names the cause, such as no connection, a wrong password or a missing ACL."
+      - alert: MilenaMirrorLagUnknown
+        expr: sum by (job, mirror) (milena_mirror_unknown_lag_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} does not know the lag of {{ $value }} partitions."
+          action: "Check that the source runs, and that every broker here reaches its brokers."
+      - alert: MilenaMirrorFallsBehind
+        expr: max by (job, mirror, topic) (milena_mirror_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is {{ $value }} seconds behind in {{ $labels.topic }}."
+          action: "Wait if this is the first copy. Otherwise resume the topic, or raise the mirror's throttled rate, its fetchers or its quota at the source."

@@ -404,6 +404,24 @@ metrics! {
         ("kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount" "Value")
         "Ranges in which the leader keeps the states of these offsets.";
 
+    // Mirrors. A cluster without a mirror has none of these series.
+    MIRROR_TOPICS: Gauge "milena_mirror_topics" [mirror state]
+        "Topics of a mirror in this state. Every broker reports the same number.";
+    MIRROR_TROUBLES: Gauge "milena_mirror_troubles" [mirror]
+        "Causes that keep this broker from copying something. `milena doctor` names them.";
+    MIRROR_UNKNOWN_LAG: Gauge "milena_mirror_unknown_lag_partitions" [mirror]
+        "Partitions that this broker leads and should copy, and whose lag is unknown.";
+    MIRROR_LAG_RECORDS: Gauge "milena_mirror_lag_records" [mirror topic]
+        "Offsets by which the source is ahead, in the partitions that this broker leads; absent if a part is unknown.";
+    MIRROR_LAG_SECONDS: Gauge "milena_mirror_lag_seconds" [mirror topic]
+        "The longest time by which one of these partitions is behind; absent if a part is unknown.";
+    MIRROR_LATE_RECORDS: Gauge "milena_mirror_late_records" [mirror topic]
+        "Offsets that the source has beyond the cut-over, in the partitions that this broker leads.";
+    MIRROR_PARTITION_LAG_RECORDS: Gauge "milena_mirror_partition_lag_records" [mirror topic partition]
+        "The lag of one partition in offsets, with `metrics.partitions=all`; absent if unknown.";
+    MIRROR_PARTITION_LAG_SECONDS: Gauge "milena_mirror_partition_lag_seconds" [mirror topic partition]
+        "The same in seconds.";
+
     // The metrics of kafka_exporter. Exactly one node reports each series.
     BROKERS: Gauge "kafka_brokers" []
         "Brokers that are not fenced.";
@@ -465,30 +483,4 @@ metrics! {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The file has the names that Strimzi's dashboards query, with and without its Metrics Reporter.
-    #[test]
-    fn has_the_names_of_strimzis_dashboards() {
-        for line in include_str!("../tests/strimzi-names.txt").lines().filter(|line| !line.starts_with('#')) {
-            let (series, reporter) = line.split_once(' ').unwrap_or((line, ""));
-            let (name, labels) = series.trim_end_matches('}').split_once('{').unwrap();
-            let metric = ALL.iter().find(|metric| metric.name == name).unwrap_or_else(|| panic!("{name} is missing"));
-            assert!(metric.labels.join(",") == labels || labels == "current_state", "{line}");
-            assert!(reporter.is_empty() || metric.reporter_name() == reporter, "{line}");
-        }
-    }
-
-    #[test]
-    fn the_reference_has_this_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics-reference.md");
-        let page = std::fs::read_to_string(path).unwrap();
-        let expected = format!("{}{}", page.split("| name |").next().unwrap(), reference());
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(path, expected).unwrap();
-        } else {
-            assert!(page == expected, "run UPDATE_DOCS=1 cargo test -p milena-metrics --lib");
-        }
-    }
-}
+mod tests;

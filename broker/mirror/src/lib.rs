@@ -7,6 +7,7 @@ pub mod acls;
 pub mod api;
 pub mod configs;
 pub mod cutover;
+mod lag;
 pub mod offsets;
 pub mod patterns;
 pub mod secrets;

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod groups;
+mod mirrors;
 mod process;
 mod replicas;
 mod requests;
@@ -57,6 +58,7 @@ impl Facts {
             replicas::write(out, node, &image, *detail);
             replicas::write_log_dirs(out, node, &watched.sampled);
             tiering::write(out, node);
+            mirrors::write(out, node, *detail);
             groups.write(out, *detail);
             let dropped_series = groups.dropped_series + shares::write(out, node, *detail);
             out.put(&table::DROPPED_SERIES, &[], dropped_series);

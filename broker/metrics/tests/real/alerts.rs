@@ -100,5 +100,6 @@ fn a_real_fault_makes_each_alert_fire() {
     (1..=3).filter(|id| *id != leader).for_each(|id| nodes.kill(id));
     until_firing(&["NoActiveController"]);
     let all = ALERTS.lines().filter_map(|line| line.trim().strip_prefix("- alert: Milena"));
-    assert_eq!(fired, all.collect());
+    // The alerts of mirrors have their own test.
+    assert_eq!(fired, all.filter(|name| !name.starts_with("Mirror")).collect());
 }

@@ -4,6 +4,7 @@ mod alerts;
 mod counters;
 mod health;
 mod java;
+mod mirrors;
 mod prometheus;
 mod shares;
 
