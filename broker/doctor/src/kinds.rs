@@ -12,13 +12,15 @@ macro_rules! kinds {
     ($($name:ident $id:literal $severity:ident { $($field:ident: $text:literal,)* })*) => {
         $(pub(crate) const $name: Kind = Kind { id: $id, severity: $severity, $($field: $text,)* };)*
 
-        const ALL: &[Kind] = &[$($name),*];
+        pub(super) const ALL: &[Kind] = &[$($name),*];
     };
 }
 
+pub(crate) mod mirrors;
+
 /// Returns the place of a kind in the list.
 pub(crate) fn rank(id: &str) -> Option<usize> {
-    ALL.iter().position(|kind| kind.id == id)
+    ALL.iter().chain(mirrors::ALL).position(|kind| kind.id == id)
 }
 
 kinds! {
@@ -486,7 +488,7 @@ mod tests {
             ["error", "warning", "note"].contains(&severity).then_some((id, severity))
         });
 
-        let kinds: Vec<_> = ALL.iter().map(|kind| (kind.id, kind.severity.name())).collect();
+        let kinds: Vec<_> = ALL.iter().chain(mirrors::ALL).map(|kind| (kind.id, kind.severity.name())).collect();
         assert_eq!(rows.collect::<Vec<_>>(), kinds);
     }
 }

@@ -118,7 +118,7 @@ impl Application {
         configs: &Known,
     ) -> Result<Vec<Finding>, Error> {
         let mut seen = Observations::default();
-        for topic in &self.topics {
+        for topic in self.topics.iter().filter(|topic| !layout.mirrored.contains(*topic)) {
             let Some(policy) = configs.of_topic(topic, POLICY).filter(|policy| policy.contains("compact")) else {
                 continue;
             };

@@ -32,7 +32,7 @@ pub(super) async fn examine(
             gaps.push(format!("broker {id} does not report the size of its disks"));
         }
         for log_dir in log_dirs {
-            judge(&mut seen, *id, log_dir, tiered, free_percent);
+            judge(&mut seen, *id, log_dir, tiered, &layout.mirrored, free_percent);
         }
     }
     report.add("disks", seen.findings(), gaps);
@@ -43,6 +43,7 @@ fn judge(
     broker: i32,
     log_dir: &DescribeLogDirsResult,
     tiered: &BTreeSet<String>,
+    mirrored: &BTreeSet<String>,
     free_percent: u8,
 ) {
     let place = format!("{} on broker {broker}", log_dir.log_dir);
@@ -66,7 +67,9 @@ fn judge(
     let hint = largest.map(|(topic, bytes)| format!("; the largest topic is {topic} with {}", size(bytes)));
     let hint = format!("{}; all topics take {}", hint.unwrap_or_default(), size(own));
     // A lower retention deletes records, and does not help if other files fill the disk.
-    let command = largest.filter(|_| own >= used / 2).map(|(topic, _)| {
+    // A mirrored topic has only its local retention.
+    let has_retention = |topic: &str| tiered.contains(topic) || !mirrored.contains(topic);
+    let command = largest.filter(|(topic, _)| own >= used / 2 && has_retention(topic)).map(|(topic, _)| {
         // A `retention.ms` that frees the disk would delete the whole tier first.
         let key = if tiered.contains(topic) { "local.retention.ms" } else { "retention.ms" };
         tool("configs", format_args!("--alter --topic {} --add-config {key}=MILLISECONDS", word(topic)))
@@ -105,6 +108,7 @@ mod tests {
             1,
             &DescribeLogDirsResult::default().with_usable_bytes(free).with_total_bytes(total),
             &BTreeSet::new(),
+            &BTreeSet::new(),
             10,
         );
         assert_eq!(ids(&seen.findings()), expected);
@@ -112,17 +116,22 @@ mod tests {
 
     #[test]
     fn a_lower_retention_is_proposed_only_if_topics_fill_the_disk() {
-        let commands = |bytes| {
+        let commands = |bytes, mirrored: &[&str]| {
+            let mirrored = mirrored.iter().map(|topic| (*topic).to_owned()).collect();
             let partitions = vec![DescribeLogDirsPartition::default().with_partition_size(bytes)];
             let topics = vec![DescribeLogDirsTopic::default().with_name(topic_name("t")).with_partitions(partitions)];
             let log_dir =
                 DescribeLogDirsResult::default().with_usable_bytes(0).with_total_bytes(100).with_topics(topics);
             let mut seen = Observations::default();
-            judge(&mut seen, 1, &log_dir, &BTreeSet::new(), 10);
+            judge(&mut seen, 1, &log_dir, &BTreeSet::new(), &mirrored, 10);
             seen.findings().remove(0).commands
         };
-        assert_eq!(commands(49), [""; 0]);
-        assert_eq!(commands(50), ["milena configs $SERVERS --alter --topic t --add-config retention.ms=MILLISECONDS"]);
+        assert_eq!(commands(49, &[]), [""; 0]);
+        assert_eq!(commands(50, &["t"]), [""; 0]);
+        assert_eq!(
+            commands(50, &[]),
+            ["milena configs $SERVERS --alter --topic t --add-config retention.ms=MILLISECONDS"]
+        );
     }
 
     #[test]

@@ -60,7 +60,9 @@ pub(super) async fn examine(
                 groups::committed(client, id).await?
             }
         };
-        for topic in application.topics.iter().filter(|topic| committed.keys().all(|it| it.topic != **topic)) {
+        // In a mirrored topic the offsets come from the source, and a reset here would overtake them.
+        let own = application.topics.iter().filter(|topic| !layout.mirrored.contains(*topic));
+        for topic in own.filter(|topic| committed.keys().all(|it| it.topic != **topic)) {
             let starts = layout.offsets(client, topic, timestamp::EARLIEST).await?;
             if layout.offsets(client, topic, timestamp::LATEST).await? != starts {
                 judge_start(&mut seen, application, configs, id, topic);

@@ -19,6 +19,8 @@ pub(super) struct Layout {
     pub(super) topics: BTreeMap<String, Topic>,
     /// Whether a reassignment is running. `None` if that is unknown.
     pub(super) is_reassigning: Option<bool>,
+    /// The topics that a mirror has not stopped. Their records, transactions and group offsets are the source's.
+    pub(super) mirrored: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +87,11 @@ impl Layout {
     pub(super) fn served(&self) -> impl Iterator<Item = &TopicPartition> {
         let answers = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
         self.partitions().filter(move |it| it.leader.is_some_and(answers)).map(|partition| &partition.name)
+    }
+
+    /// Like [`Self::served`], without the mirrored topics.
+    pub(super) fn served_and_own(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.served().filter(|partition| !self.mirrored.contains(&partition.topic))
     }
 
     /// Returns an offset of each partition of a topic that this client can reach.

@@ -7,6 +7,7 @@ mod dead_letters;
 mod disks;
 mod groups;
 mod layout;
+mod mirrors;
 mod offsets;
 mod partitions;
 mod quorum;
@@ -86,6 +87,7 @@ async fn run_checks(
     };
     report.add("partitions", partitions::judge(&layout), gaps);
 
+    mirrors::examine(client, &mut layout, report).await;
     let configs = configs::examine(client, &layout, application, report).await;
     if !application.groups.is_empty() {
         report.add_outcome("groups", within(LONG, groups::examine(client, &layout, &configs, application)).await);

@@ -42,7 +42,7 @@ async fn examine_groups(
     }
 
     // Read the log start offsets first, because Kafka Streams deletes records right after it commits them.
-    let starts = client.offsets(&layout.served().map(|it| (it.clone(), timestamp::EARLIEST)).collect()).await?;
+    let starts = client.offsets(&layout.served_and_own().map(|it| (it.clone(), timestamp::EARLIEST)).collect()).await?;
 
     let mut all = Vec::new();
     for (kind, group) in groups.iter().map(|group| (GroupKind::of(group), group.group_id.as_str())) {
@@ -53,7 +53,7 @@ async fn examine_groups(
     }
 
     // Read the ends last, because consumers go on meanwhile.
-    let ends = client.offsets(&layout.served().map(|it| (it.clone(), timestamp::LATEST)).collect()).await?;
+    let ends = client.offsets(&layout.served_and_own().map(|it| (it.clone(), timestamp::LATEST)).collect()).await?;
     let failed =
         starts.iter().chain(ends.iter().filter(|(partition, _)| starts.get(partition).is_some_and(Result::is_ok)));
     gaps.extend(failed.filter_map(|(partition, offset)| Some(format!("{partition}: {}", offset.as_ref().err()?))));

@@ -21,7 +21,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout) -> Result<Vec<
     layout.require_all_brokers()?;
     let now = Timestamp::now().as_millisecond();
 
-    let partitions: Vec<TopicPartition> = layout.served().cloned().collect();
+    let partitions: Vec<TopicPartition> = layout.served_and_own().cloned().collect();
     let mut open = Vec::new();
     for some in partitions.chunks(PARTITIONS_AT_ONCE) {
         open.extend(old(producers(client, some, None).await?, now - IDLE_MAX_MS));
