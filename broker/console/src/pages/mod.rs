@@ -6,6 +6,7 @@ mod configs;
 mod dead_letters;
 mod group_actions;
 mod groups;
+mod mirrors;
 mod overview;
 mod produce;
 mod rebalance;
@@ -52,6 +53,7 @@ const PAGES: &[(&str, Handler)] = routes! {
     "security" => security::show,
     "brokers" => brokers::list,
     "broker" => brokers::show,
+    "mirrors" => mirrors::show,
 };
 
 const ACTIONS: &[(&str, Handler)] = routes! {

@@ -6,13 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use maud::{Markup, html};
 use milena_client::activity::{Activity, Sample};
 use milena_doctor::{Report, Severity};
 use tokio::{task::spawn_local, time::timeout};
 
-use super::{Outcome, brokers::Nodes, live};
+use super::{Outcome, brokers::Nodes, live, mirrors};
 use crate::{
     kafka::cluster::{Each, Layout},
     view::{
@@ -30,7 +30,7 @@ const SAMPLE_MS: i64 = 5000;
 
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let layout = Layout::read(visit.pool(), None).await?;
-    let (nodes, report) = join(Nodes::read(visit, &layout), report(visit)).await;
+    let (nodes, report, mirrors) = join3(Nodes::read(visit, &layout), report(visit), mirrors::summary(visit)).await;
 
     let offline = layout.partitions().filter(|partition| partition.leader.is_none()).count();
     let under_replicated = layout.partitions().filter(|partition| partition.is_under_replicated()).count();
@@ -63,6 +63,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         div { @if let Some(report) = &report { (findings(report)) } }
         (charts(visit, &nodes.activities))
         (view::card("Nodes", nodes.table(visit, &layout)))
+        (mirrors)
     };
     Ok(live(visit, "Overview", content))
 }

@@ -4,7 +4,7 @@ use futures_util::future::join4;
 use maud::{Markup, html};
 use milena_client::timestamp;
 
-use super::{Outcome, configs, groups, live, records, still, topics};
+use super::{Outcome, configs, groups, live, mirrors, records, still, topics};
 use crate::{
     kafka::{
         cluster::{self, Layout, Topic},
@@ -21,6 +21,7 @@ use crate::{
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let name = visit.text("name");
     let (layout, topic) = Layout::of_topic(visit.pool(), name).await?;
+    let note = mirrors::note(visit, name).await;
     let to = |route| link(route, &[("name", name)]);
     let actions = html! {
         (action(visit, "", "Add partitions", &to("add-partitions")))
@@ -30,6 +31,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     };
     let top = html! {
         (heading(Some(("./topics", "Topics")), html! { (Text(name)) " " (topics::health(&topic)) }, actions))
+        (note)
         (view::tabs(visit, &to("topic"), &[("", "Records"), ("partitions", "Partitions"), ("groups", "Groups"), ("configs", "Configs")]))
     };
 

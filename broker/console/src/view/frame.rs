@@ -7,7 +7,7 @@ use crate::visit::Visit;
 
 /// The navigation entries: route, label, child routes, and an icon as an SVG path in a 24 by 24 box.
 const SECTIONS: [(&str, &str, &[&str], &str); 6] = [
-    ("", "Overview", &[], "M3 12h4l3-8 4 16 3-8h4"),
+    ("", "Overview", &["mirrors"], "M3 12h4l3-8 4 16 3-8h4"),
     ("topics", "Topics", &["topic", "record"], "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
     (
         "groups",

@@ -11,6 +11,7 @@ mod commands;
 mod groups;
 mod hard_logs;
 mod http;
+mod mirrors;
 mod reading;
 mod safety;
 mod setup;
