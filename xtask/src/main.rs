@@ -140,6 +140,9 @@ enum Task {
         /// Leaves these kinds of trouble out.
         #[arg(long)]
         without: Option<String>,
+        /// Simulates two clusters, of which the second mirrors the first.
+        #[arg(long)]
+        mirror: bool,
     },
     /// Runs the fuzz targets, or one of them; installs cargo-fuzz first. `frame_dispatch` and `segment_recovery` are the
     /// large ones.
@@ -227,8 +230,8 @@ fn main() -> ExitCode {
         Task::Faults { only, seed, rounds } => parts::faults(only.as_deref(), seed, rounds),
         Task::Planted { only } => parts::planted(only.as_deref()),
         Task::Simulate { seeds, seed, planted } => parts::simulate(seeds, seed, planted.as_deref()),
-        Task::SimulateNodes { seeds, seed, log, only, without } => {
-            parts::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref())
+        Task::SimulateNodes { seeds, seed, log, only, without, mirror } => {
+            parts::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref(), mirror)
         }
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, tiered, minutes, seed } => parts::cluster_faults(groups, tiered, minutes, seed),

@@ -42,8 +42,9 @@ const CLUSTERS: [&str; 16] = [
 ];
 /// Not beside [`CLUSTERS`], as in the gate.
 const DISKS: [&str; 4] = ["faults --rounds 5", "full-cluster", "crash-groups --rounds 25", "crash --rounds 50"];
-/// The simulators, and how many new seeds each gets.
-const SIMULATIONS: [(&str, u64); 2] = [("simulate", 1_000), ("simulate-nodes", 40)];
+/// The simulators, and the arguments that say how many new seeds each gets.
+const SIMULATIONS: [(&str, &str); 3] =
+    [("simulate", "--seeds 1000"), ("simulate-nodes", "--seeds 40"), ("simulate-nodes", "--mirror --seeds 20")];
 
 pub(crate) fn run() -> Outcome<bool> {
     let mut gate = Gate::default();
@@ -116,10 +117,10 @@ fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     };
     let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
     let mut runs = Vec::new();
-    for (program, seeds) in SIMULATIONS {
+    for (program, arguments) in SIMULATIONS {
         let mut command = Command::new(built.program(program)?);
-        command.args(["--seeds", &seeds.to_string(), "--seed", &seed]);
-        runs.push(job(&format!("{program} from the seed {seed}"), command));
+        command.args(arguments.split(' ')).args(["--seed", &seed]);
+        runs.push(job(&format!("{program} {arguments} from the seed {seed}"), command));
     }
     runs.extend(jobs(&CLUSTERS));
 

@@ -187,9 +187,10 @@ pub(crate) fn simulate_nodes(
     is_logged: bool,
     only: Option<&str>,
     without: Option<&str>,
+    has_mirror: bool,
 ) -> Outcome<bool> {
     let mut command = simulator("simulate-nodes", seeds, seed)?;
-    command.args(option("--only", only)).args(option("--without", without));
+    command.args(option("--only", only)).args(option("--without", without)).args(has_mirror.then_some("--mirror"));
     command.args(is_logged.then_some(["--one", "--log"]).into_iter().flatten());
     Ok(run(&mut command).is_ok())
 }

@@ -48,11 +48,13 @@ const NOT_ON_THREE_NODES: &str = "old_clients,java-0,java-1,java-2,java-3,client
 const NIGHTLY: &str = "nightly_";
 
 /// The samples of the simulators: names, programs and arguments. A search for a planted bug ends at the seed that finds it.
-const SIMULATIONS: [(&str, &str, &str); 4] = [
+const SIMULATIONS: [(&str, &str, &str); 6] = [
     ("simulated replication", "simulate", "--seeds 100"),
     ("simulated replication with planted bugs", "simulate", "--seeds 1000 --planted all"),
     ("simulated nodes", "simulate-nodes", "--seeds 5"),
     ("simulated nodes with planted bugs", "simulate-nodes", "--seeds 60 --planted"),
+    ("simulated mirrors", "simulate-nodes", "--mirror --seeds 1 --only kill,cut,compaction,pauses,old-formats"),
+    ("simulated mirrors with planted bugs", "simulate-nodes", "--mirror --seeds 5 --planted"),
 ];
 
 const FORMAT: &str = "format (cargo fmt --all --check)";

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -24,6 +24,8 @@ use crate::process;
 
 /// `request.timeout.ms`: shorter than a client's 30 s, so that a simulation has more of them.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// For a request that waits for another cluster.
+const OWN_REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// `retry.backoff.ms`
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -89,29 +91,50 @@ impl Client {
         version: i16,
         request: &impl Encodable,
     ) -> io::Result<T> {
-        self.correlation_id += 1;
-        let id = self.correlation_id;
-        let header = RequestHeader::default()
-            .with_request_api_key(key as i16)
-            .with_request_api_version(version)
-            .with_correlation_id(id);
-        let mut frame = BytesMut::new();
-        header.encode(&mut frame, key.request_header_version(version)).map_err(io::Error::other)?;
+        let mut frame = self.begin_frame(key as i16, version, key.request_header_version(version))?;
         request.encode(&mut frame, version).map_err(io::Error::other)?;
+        let mut answer = self.exchange(broker, &frame, key.response_header_version(version), REQUEST_TIMEOUT).await?;
+        T::decode(&mut answer, version).map_err(io::Error::other)
+    }
+
+    /// The same for a request that only Milena has. Returns the body of the answer.
+    pub(crate) async fn ask_own(&mut self, broker: i32, key: i16, body: &[u8]) -> io::Result<Bytes> {
+        let mut frame = self.begin_frame(key, 0, 1)?;
+        frame.extend_from_slice(body);
+        self.exchange(broker, &frame, 0, OWN_REQUEST_TIMEOUT).await
+    }
+
+    fn begin_frame(&mut self, key: i16, version: i16, header_version: i16) -> io::Result<BytesMut> {
+        self.correlation_id += 1;
+        let header = RequestHeader::default()
+            .with_request_api_key(key)
+            .with_request_api_version(version)
+            .with_correlation_id(self.correlation_id);
+        let mut frame = BytesMut::new();
+        header.encode(&mut frame, header_version).map_err(io::Error::other)?;
+        Ok(frame)
+    }
+
+    async fn exchange(
+        &mut self,
+        broker: i32,
+        frame: &[u8],
+        header_version: i16,
+        timeout: Duration,
+    ) -> io::Result<Bytes> {
         let mut stream = match self.streams.remove(&broker) {
             Some(stream) => stream,
             None => PeerStream::connect(&address(broker).to_string(), PORT, CONNECT_TIMEOUT).await?,
         };
         let exchange = async {
-            stream.send(&frame).await?;
+            stream.send(frame).await?;
             stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
         };
-        let mut answer = tokio::time::timeout(REQUEST_TIMEOUT, exchange).await??;
-        let header =
-            ResponseHeader::decode(&mut answer, key.response_header_version(version)).map_err(io::Error::other)?;
-        assert_eq!(header.correlation_id, id, "an answer to another request");
+        let mut answer = tokio::time::timeout(timeout, exchange).await??;
+        let header = ResponseHeader::decode(&mut answer, header_version).map_err(io::Error::other)?;
+        assert_eq!(header.correlation_id, self.correlation_id, "an answer to another request");
         self.streams.insert(broker, stream);
-        T::decode(&mut answer, version).map_err(io::Error::other)
+        Ok(answer)
     }
 
     /// Asks the leader of a partition; `None` if there is no answer, and then another leader may be found next time.

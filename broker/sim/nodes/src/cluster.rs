@@ -31,7 +31,7 @@ pub(crate) struct Cluster {
     /// The operator formats the disks. Otherwise the nodes do.
     pub(crate) is_formatted: bool,
     /// When all faults end.
-    pub(crate) calm_at: Duration,
+    pub(crate) calm_at: Mutex<Duration>,
 }
 
 impl Cluster {
@@ -46,6 +46,7 @@ impl Cluster {
             machine
         };
         let machines = (1..=world.nodes).map(machine).collect();
+        let calm_at = Mutex::new(calm_at);
         Arc::new(Self { world, machines, history: history.into(), voters: Some(voters).into(), is_formatted, calm_at })
     }
 
@@ -55,7 +56,7 @@ impl Cluster {
 
     /// The time until all faults end.
     pub(crate) fn trouble_left(&self) -> Duration {
-        self.calm_at.saturating_sub(process::now())
+        self.calm_at.lock().saturating_sub(process::now())
     }
 
     /// The nodes that serve.

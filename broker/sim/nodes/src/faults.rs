@@ -44,15 +44,18 @@ pub(crate) static OUTAGE: Notify = Notify::const_new();
 
 /// Breaks one thing after the other until the trouble is over. Returns the number of faults when all are repaired.
 pub(crate) async fn run(cluster: Arc<Cluster>) -> usize {
-    let kinds: Vec<Kind> = KINDS.into_iter().filter(|kind| cluster.world.has(*kind)).collect();
-    let (mut faults, mut count) = (JoinSet::new(), 0);
-
     // Most seeds let the cluster form first, so that it has something to lose.
     let waits = rand::random_ratio(3, 4);
     while waits && cluster.history.lock().batches.is_empty() && !cluster.trouble_left().is_zero() {
         sleep(LOOK_AGAIN).await;
     }
+    run_at_once(cluster).await
+}
 
+/// The same without waiting for the first records.
+pub(crate) async fn run_at_once(cluster: Arc<Cluster>) -> usize {
+    let kinds: Vec<Kind> = KINDS.into_iter().filter(|kind| cluster.world.has(*kind)).collect();
+    let (mut faults, mut count) = (JoinSet::new(), 0);
     loop {
         while faults.len() >= cluster.world.faults_max {
             faults.join_next().await;
@@ -106,7 +109,7 @@ fn target(cluster: &Cluster) -> i32 {
 }
 
 /// Some faults are over before a node notices them, and some outlast the patience of the checks.
-fn length(cluster: &Cluster, kind: Kind) -> Duration {
+pub(crate) fn length(cluster: &Cluster, kind: Kind) -> Duration {
     match rand::random_range(0..10) {
         0 | 1 => up_to(SHORT_LENGTH_MAX),
         2 | 3 if kind != Kind::Outage => cluster.world.patience() + up_to(USUAL_LENGTH_MAX),
@@ -117,7 +120,7 @@ fn length(cluster: &Cluster, kind: Kind) -> Duration {
 
 fn begin(cluster: &Cluster, kind: Kind, id: i32) -> Vec<Lasting> {
     let (world, machine) = (&cluster.world, cluster.machine(id));
-    tracing::info!("FAULT {kind:?} of node {id}");
+    tracing::info!("FAULT {kind:?} of node {}", machine.host);
     match kind {
         Kind::PowerCut | Kind::Outage if world.may_lose_power(id) => {
             let troubles = vec![Trouble::Down(id).begin(), Trouble::Off(id).begin()];

@@ -8,9 +8,10 @@ use milena_protocol::kafka_uuid;
 use milena_storage::disk::{Disk, SimDisk};
 use uuid::Uuid;
 
+use crate::host::{COPY, SOURCE};
 use crate::network::name;
 use crate::world::{Crashes, Kind, Quorum, World};
-use crate::{share, tiering};
+use crate::{host, share, tiering};
 
 /// Where clients and other brokers reach a broker.
 pub(crate) const PORT: u16 = 9092;
@@ -19,12 +20,19 @@ pub(crate) const CONTROLLER_LISTENER: &str = "CONTROLLER";
 /// The first has the metadata log. Only some worlds have the second.
 const LOG_DIRS: [&str; 2] = ["/data", "/more"];
 pub(crate) const METADATA_LOG: &str = "/data/milena-metadata";
-pub(crate) const CLUSTER_ID: &str = "c2ltdWxhdGVkLW5vZGVzIQ";
+/// By site.
+const CLUSTER_IDS: [(i32, &str); 3] =
+    [(0, "c2ltdWxhdGVkLW5vZGVzIQ"), (SOURCE, "c2ltdWxhdGVkLXNvdXJjZQ"), (COPY, "c2ltdWxhdGVkLW1pcnJvcg")];
 
 /// Segments, tombstones and markers live for seconds, and the cleaner's map holds about forty keys.
 const AGING: &str = "log.roll.ms=3000\nlog.segment.delete.delay.ms=1000\nlog.initial.task.delay.ms=0\n\
     log.cleaner.backoff.ms=1000\nlog.cleaner.delete.retention.ms=1000\nlog.cleaner.min.cleanable.ratio=0.01\n\
     log.cleaner.dedupe.buffer.size=2000000\nlog.cleaner.io.buffer.load.factor=0.0005\n";
+
+/// `cluster.id` at this site.
+pub(crate) fn cluster_id() -> &'static str {
+    CLUSTER_IDS.iter().find(|(site, _)| *site == host::site()).expect("each site has an id").1
+}
 
 pub(crate) fn initial_voters(world: &World) -> BTreeSet<i32> {
     (world.nodes - world.voters + 1..=world.nodes).collect()
@@ -78,8 +86,8 @@ pub(crate) fn format(world: &World, id: i32, directory_id: Uuid, disk: &SimDisk)
         }
         Quorum::Dynamic => format!("{INITIAL_CONTROLLERS}=\n"),
     };
-    let directory_id = kafka_uuid::encode(directory_id);
-    let text = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={id}\ndirectory.id={directory_id}\n{beginning}");
+    let (cluster_id, directory_id) = (cluster_id(), kafka_uuid::encode(directory_id));
+    let text = format!("version=1\ncluster.id={cluster_id}\nnode.id={id}\ndirectory.id={directory_id}\n{beginning}");
 
     let dir = Path::new(LOG_DIRS[0]);
     disk.create_dir_all(dir).and_then(|()| disk.sync_dir(Path::new("/"))).expect("the disk works");

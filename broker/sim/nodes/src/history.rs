@@ -33,6 +33,8 @@ pub(crate) struct History {
     pub(crate) committed: Vec<(String, Option<String>)>,
     /// Where the logs of the transactions start.
     pub(crate) first_offset: i64,
+    /// The number of the first transaction. Lower numbers are those of a mirror's source.
+    pub(crate) first_transaction: u32,
     /// When the last batch with `acks=all` was acknowledged.
     pub(crate) last_batch: Duration,
     /// When the last topic that probes the quorum was created.
@@ -54,6 +56,13 @@ impl History {
 
     pub(crate) fn calm(&mut self, faults: usize) {
         (self.is_calm, self.faults) = (true, faults);
+    }
+
+    /// All that another cluster has acknowledged must be here, too.
+    pub(crate) fn inherit(&mut self, source: &Self) {
+        self.acknowledged.extend(&source.acknowledged);
+        self.batches.extend(&source.batches);
+        self.committed.extend_from_slice(&source.committed);
     }
 
     /// The answer to a duplicate may name no offset.

@@ -14,6 +14,7 @@ mod faults;
 mod files;
 mod history;
 mod host;
+mod mirror;
 mod network;
 mod node;
 mod offsets;
@@ -66,6 +67,7 @@ struct Arguments {
     #[command(flatten)]
     choice: Choice,
     /// Gives the nodes each of the bugs that only a cluster shows, one after the other: one of `--seeds` seeds must fail.
+    /// With `--mirror`, these are the bugs of mirrors.
     #[cfg(feature = "planted-bugs")]
     #[arg(long)]
     planted: bool,
@@ -76,7 +78,7 @@ pub fn run() -> ExitCode {
     let arguments = Arguments::parse();
     #[cfg(feature = "planted-bugs")]
     if arguments.planted {
-        return exit_code(planted::are_found(arguments.seeds));
+        return exit_code(planted::are_found(arguments.seeds, &arguments.choice));
     }
     exit_code(if arguments.one { run_one(&arguments) } else { run_all(&arguments) })
 }
@@ -92,8 +94,10 @@ fn run_one(arguments: &Arguments) -> bool {
         print_panic(info);
         simulation::PANIC.lock().get_or_insert_with(|| info.payload_as_str().unwrap_or("a panic").to_owned());
     }));
-    let seed = arguments.seed;
-    match simulation::run(seed, World::draw(seed, &arguments.choice)) {
+    let (seed, choice) = (arguments.seed, &arguments.choice);
+    let result =
+        if choice.mirror { mirror::run(seed, choice) } else { simulation::run(seed, World::draw(seed, choice)) };
+    match result {
         Ok(outcome) => {
             println!(
                 "test seed {seed}: {} faults in {:.0} s, {} batches acknowledged, digest {:016x} ... ok",

@@ -39,11 +39,11 @@ static BUSY: Mutex<Vec<Arc<Link>>> = Mutex::new(Vec::new());
 type Link = Mutex<[Wire; 2]>;
 
 pub(crate) fn name(id: i32) -> String {
-    format!("node-{id}")
+    format!("node-{}", host::of(id))
 }
 
 pub(crate) fn address(id: i32) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(192, 168, 1, id as u8))
+    IpAddr::V4(Ipv4Addr::new(192, 168, 1, host::of(id) as u8))
 }
 
 /// Delivers what is due.
@@ -61,14 +61,25 @@ pub(crate) fn step() {
 
 /// Breaks all connections that were made to a port.
 pub(crate) fn reset(id: i32, port: u16) {
-    for link in LINKS.lock().iter().filter(|(to, _)| *to == (id, port)).filter_map(|(_, link)| link.upgrade()) {
+    let place = (host::of(id), port);
+    for link in LINKS.lock().iter().filter(|(to, _)| *to == place).filter_map(|(_, link)| link.upgrade()) {
         link.lock().iter_mut().for_each(Wire::reset);
     }
 }
 
-/// The network of a world.
+/// The network of all sites, with the world of each.
 #[derive(Debug)]
-pub(crate) struct Simulated(pub(crate) Arc<World>);
+pub(crate) struct Simulated(pub(crate) BTreeMap<i32, Arc<World>>);
+
+impl Simulated {
+    /// The first host that is wanted, and its world.
+    fn find(&self, is_wanted: impl Fn(i32) -> bool) -> Option<(i32, Arc<World>)> {
+        self.0.iter().find_map(|(site, world)| {
+            let found = (site + 1..=site + world.nodes).find(|id| is_wanted(*id))?;
+            Some((found, Arc::clone(world)))
+        })
+    }
+}
 
 impl Network for Simulated {
     fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Accept>> {
@@ -79,9 +90,10 @@ impl Network for Simulated {
     }
 
     fn connect(&self, host: &str, port: u16) -> Later<'static, Box<dyn Connection>> {
-        let (world, from, host) = (Arc::clone(&self.0), host::current(), host.parse());
+        let (from, wanted) = (host::current(), host.parse::<IpAddr>().ok());
+        let found = self.find(|id| wanted == Some(address(id)));
         Box::pin(async move {
-            let to = (1..=world.nodes).find(|id| host == Ok(address(*id))).ok_or(io::ErrorKind::HostUnreachable)?;
+            let (to, world) = found.ok_or(io::ErrorKind::HostUnreachable)?;
             while !hears(from, to) || !hears(to, from) {
                 sleep(CONNECT_AGAIN).await;
             }
@@ -95,13 +107,14 @@ impl Network for Simulated {
     }
 
     fn look_up(&self, host: &str) -> Later<'static, Vec<IpAddr>> {
-        let (world, from, host) = (Arc::clone(&self.0), host::current(), host.to_owned());
+        let (world, from, host) = (Arc::clone(&self.0[&host::site()]), host::current(), host.to_owned());
+        let found = self.find(|id| name(id) == host).map(|(id, _)| id);
         Box::pin(async move {
             if let Ok(address) = host.parse() {
                 return Ok(vec![address]);
             }
             sleep(nearly(world.look_up_max)).await;
-            let found = (1..=world.nodes).find(|id| name(*id) == host && !Trouble::Nameless(from).is_present());
+            let found = found.filter(|_| !Trouble::Nameless(from).is_present());
             found.map(|id| vec![address(id)]).ok_or_else(|| io::Error::other("failed to lookup address information"))
         })
     }

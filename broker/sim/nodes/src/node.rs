@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::host::Host;
+use crate::host::{self, Host};
 use crate::process;
 use crate::trouble::{self, Lasting, Trouble};
 use crate::world::nearly;
@@ -26,6 +26,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) id: i32,
+    /// Its number among the hosts of all sites.
+    pub(crate) host: i32,
     sync_max: Duration,
     disk: Mutex<SimDisk>,
     /// The disk was replaced, and no process has served from it yet.
@@ -48,6 +50,7 @@ impl Machine {
     pub(crate) fn new(id: i32, sync_max: Duration, properties: String) -> Arc<Self> {
         Arc::new(Self {
             id,
+            host: host::of(id),
             sync_max,
             disk: Mutex::new(SimDisk::new(rand::random())),
             is_empty: AtomicBool::new(false),
@@ -65,10 +68,10 @@ impl Machine {
     /// Lets `tick` pass.
     pub(crate) fn step(self: &Arc<Self>, tick: Duration) {
         let mut process = self.process.lock();
-        if process.is_none() && !Trouble::Down(self.id).is_present() {
+        if process.is_none() && !Trouble::Down(self.host).is_present() {
             self.stop.send_replace(false);
             self.is_starting.store(true, Ordering::Relaxed);
-            *process = Some(Host::start(self.id, Arc::clone(self).run()));
+            *process = Some(Host::start(self.host, Arc::clone(self).run()));
         }
         let Some(host) = &*process else { return };
         host.step(tick);
@@ -110,7 +113,7 @@ impl Machine {
 
     /// Whether the others can count on it.
     pub(crate) fn is_well(&self) -> bool {
-        self.is_up() && !self.is_empty.load(Ordering::Relaxed) && trouble::of(self.id).is_empty()
+        self.is_up() && !self.is_empty.load(Ordering::Relaxed) && trouble::of(self.host).is_empty()
     }
 
     /// Whether any of its processes has served.
@@ -171,7 +174,7 @@ impl Machine {
 
     /// Only an accident is a reason to end.
     fn complain(&self, reason: String) {
-        assert!(Trouble::Accident(self.id).is_present(), "healthy node {} is refused or fails: {reason}", self.id);
+        assert!(Trouble::Accident(self.id).is_present(), "healthy node {} is refused or fails: {reason}", self.host);
         tracing::warn!("the process ends: {reason}");
         *self.complaint.lock() = Some((reason, Trouble::Down(self.id).begin()));
     }
@@ -228,7 +231,7 @@ impl Clock for Parts {
 /// Disk jobs are tasks, and each takes as long as a sync. A write outside of a job takes no time.
 impl DiskThreads for Parts {
     fn run(&self, _log_dir: usize, job: DiskJob) {
-        let (id, sync) = (self.0.id, nearly(self.0.sync_max));
+        let (id, sync) = (self.0.host, nearly(self.0.sync_max));
         tokio::spawn(async move {
             sleep(sync).await;
             while Trouble::Hanging(id).is_present() {

@@ -34,7 +34,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     tracing::info!("{committed} offsets committed");
 }
 
-async fn commit(client: &mut Client, offset: i64) {
+/// Commits an offset of the first partition.
+pub(crate) async fn commit(client: &mut Client, offset: i64) {
     let row = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
         .with_committed_offset(offset)
@@ -55,7 +56,8 @@ async fn commit(client: &mut Client, offset: i64) {
     }
 }
 
-async fn fetch(client: &mut Client) -> i64 {
+/// The committed offset of the first partition, or -1.
+pub(crate) async fn fetch(client: &mut Client) -> i64 {
     let topic = OffsetFetchRequestTopic::default().with_name(client.topic_name()).with_partition_indexes(vec![0]);
     let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(Some(vec![topic]));
     loop {

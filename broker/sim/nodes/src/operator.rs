@@ -28,7 +28,7 @@ use uuid::Uuid;
 use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::faults::OUTAGE;
-use crate::files::{self, CLUSTER_ID, CONTROLLER_LISTENER, CONTROLLER_PORT};
+use crate::files::{self, CONTROLLER_LISTENER, CONTROLLER_PORT};
 use crate::trouble::Trouble;
 use crate::world::{Kind, Quorum, up_to};
 use crate::{checks, network, produce};
@@ -84,6 +84,18 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             operator.change_voters().await;
         }
     }
+}
+
+/// Asks once for an unclean election.
+pub(crate) async fn elect_uncleanly(client: &mut Client, topic: &str, index: i32) {
+    let name = TopicName(StrBytes::from_string(topic.to_owned()));
+    let wanted = TopicPartitions::default().with_topic(name).with_partitions(vec![index]);
+    let request = ElectLeadersRequest::default()
+        .with_election_type(UNCLEAN)
+        .with_topic_partitions(Some(vec![wanted]))
+        .with_timeout_ms(2_000);
+    let answer = client.ask_any::<ElectLeadersResponse>(ApiKey::ElectLeaders, 2, &request).await;
+    tracing::info!("OPERATOR elects a leader of {topic}-{index}: {}", answer.is_ok());
 }
 
 impl Operator {
@@ -197,14 +209,7 @@ impl Operator {
                 if !partition.replicas.iter().all(has_lost) {
                     continue;
                 }
-                let name = TopicName(StrBytes::from_string(topic.name.to_string()));
-                let wanted = TopicPartitions::default().with_topic(name).with_partitions(vec![*index]);
-                let request = ElectLeadersRequest::default()
-                    .with_election_type(UNCLEAN)
-                    .with_topic_partitions(Some(vec![wanted]))
-                    .with_timeout_ms(2_000);
-                let answer = self.client.ask_any::<ElectLeadersResponse>(ApiKey::ElectLeaders, 2, &request).await;
-                tracing::info!("OPERATOR elects a leader of {}-{index}: {}", topic.name, answer.is_ok());
+                elect_uncleanly(&mut self.client, &topic.name, *index).await;
             }
         }
     }
@@ -228,7 +233,7 @@ impl Operator {
             .with_host(StrBytes::from_string(network::name(id)))
             .with_port(CONTROLLER_PORT);
         let request = AddRaftVoterRequest::default()
-            .with_cluster_id(Some(StrBytes::from_static_str(CLUSTER_ID)))
+            .with_cluster_id(Some(StrBytes::from_static_str(files::cluster_id())))
             .with_timeout_ms(30_000)
             .with_voter_id(id)
             .with_voter_directory_id(directory_id)
@@ -246,7 +251,7 @@ impl Operator {
                 Some(None) => return,
                 Some(Some(directory_id)) => {
                     let request = RemoveRaftVoterRequest::default()
-                        .with_cluster_id(Some(StrBytes::from_static_str(CLUSTER_ID)))
+                        .with_cluster_id(Some(StrBytes::from_static_str(files::cluster_id())))
                         .with_voter_id(id)
                         .with_voter_directory_id(directory_id);
                     let answer = self.client.ask_any::<RemoveRaftVoterResponse>(ApiKey::RemoveRaftVoter, 0, &request);

@@ -27,33 +27,47 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Returns when three replicas have the old logs.
 pub(crate) async fn prepare(cluster: &Cluster) {
-    let mut client = Client::new(cluster.world.brokers, TOPIC);
-    client.create_topic_on(PARTITIONS, &[1], &CONFIGS).await;
-    while (0..PARTITIONS).any(|index| cluster.replica(1, TOPIC, index).is_none()) {
+    let draw = || {
+        let (past, mut history) = (Past::draw(), cluster.history.lock());
+        history.first_offset = past.segments[0].0;
+        history.committed.extend(past.committed);
+        past.segments
+    };
+    install(cluster, (TOPIC, PARTITIONS), &CONFIGS, draw).await;
+}
+
+/// Creates a topic, and returns when three replicas of each partition have the segments that `draw` makes.
+pub(crate) async fn install(
+    cluster: &Cluster,
+    (topic, partitions): (&'static str, i32),
+    configs: &[(&'static str, &'static str)],
+    draw: impl FnOnce() -> Vec<(i64, Vec<u8>)>,
+) {
+    let mut client = Client::new(cluster.world.brokers, topic);
+    client.create_topic_on(partitions, &[1], configs).await;
+    while (0..partitions).any(|index| cluster.replica(1, topic, index).is_none()) {
         sleep(LOOK_AGAIN).await;
     }
 
-    let (down, disk, past) = (cluster.stop(1).await, cluster.machine(1).disk(), Past::draw());
-    for index in 0..PARTITIONS {
-        let dir = files::partition_dirs(&disk, TOPIC, index).pop().expect("the log is there");
+    let (down, disk, segments) = (cluster.stop(1).await, cluster.machine(1).disk(), draw());
+    for index in 0..partitions {
+        let dir = files::partition_dirs(&disk, topic, index).pop().expect("the log is there");
         for entry in disk.read_dir(&dir).expect("the log is there").iter().filter(|it| it.name != "partition.metadata")
         {
             disk.remove_file(&dir.join(&entry.name)).expect("the disk works");
         }
-        for (base_offset, bytes) in &past.segments {
+        for (base_offset, bytes) in &segments {
             disk.set_bytes(&dir.join(format!("{base_offset:020}.log")), bytes);
         }
         disk.sync_dir(&dir).expect("the disk works");
     }
-    cluster.history.lock().first_offset = past.segments[0].0;
-    cluster.history.lock().committed.extend(past.committed);
     drop(down);
 
     let is_copied =
-        |index| cluster.image().is_some_and(|it| it.topics.partition(TOPIC, index).is_some_and(|it| it.isr.len() == 3));
-    while !(0..PARTITIONS).all(is_copied) {
-        for index in 0..PARTITIONS {
-            administrator::assign(&mut client, (TOPIC, index), &[1, 2, 3].map(BrokerId)).await;
+        |index| cluster.image().is_some_and(|it| it.topics.partition(topic, index).is_some_and(|it| it.isr.len() == 3));
+    while !(0..partitions).all(is_copied) {
+        for index in 0..partitions {
+            administrator::assign(&mut client, (topic, index), &[1, 2, 3].map(BrokerId)).await;
         }
         sleep(ASK_AGAIN).await;
     }

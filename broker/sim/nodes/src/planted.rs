@@ -73,17 +73,26 @@ const BUGS: [Planted; 26] = [
     Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
 ];
 
+/// The bugs that need two clusters. These kinds make a scenario that shows the bug in most seeds.
+const BUGS_OF_MIRRORS: [Planted; 4] = [
+    Planted { bug: "KeepSourceEpochs", kinds: &[Kind::OldLogs], seed: 0, words: "the source's leader epoch" },
+    Planted { bug: "KeepSourceProducers", kinds: &[Kind::ForcedStop], seed: 0, words: "did nothing wrong" },
+    Planted { bug: "CopyAcrossLateGap", kinds: &[Kind::LateGaps], seed: 0, words: "the replica of" },
+    Planted { bug: "IgnoreSourceDivergence", kinds: &[Kind::UncleanElections], seed: 0, words: "has diverged" },
+];
+
 /// Whether each bug is found within so many seeds.
-pub(crate) fn are_found(seeds: u64) -> bool {
-    let missed = BUGS.iter().filter(|planted| !planted.is_found(seeds)).count();
+pub(crate) fn are_found(seeds: u64, choice: &Choice) -> bool {
+    let bugs: &[Planted] = if choice.mirror { &BUGS_OF_MIRRORS } else { &BUGS };
+    let missed = bugs.iter().filter(|planted| !planted.is_found(seeds, choice.mirror)).count();
     let result = if missed == 0 { "ok" } else { "FAILED" };
-    println!("test result: {result}. {} passed; {missed} failed; 0 ignored", BUGS.len() - missed);
+    println!("test result: {result}. {} passed; {missed} failed; 0 ignored", bugs.len() - missed);
     missed == 0
 }
 
 impl Planted {
-    fn is_found(&self, seeds: u64) -> bool {
-        let (bug, choice) = (self.bug, Choice { only: self.kinds.to_vec(), without: Vec::new() });
+    fn is_found(&self, seeds: u64, mirror: bool) -> bool {
+        let (bug, choice) = (self.bug, Choice { only: self.kinds.to_vec(), without: Vec::new(), mirror });
         for seed in (self.seed..).take(seeds as usize) {
             // What the nodes say of their end is of no interest.
             let output = command(seed, &choice).and_then(|mut it| it.env(VARIABLE, bug).stderr(Stdio::null()).output());

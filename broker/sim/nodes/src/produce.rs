@@ -37,10 +37,9 @@ pub(crate) fn client(brokers: i32) -> Client {
 
 /// Writes until the last fault is over, and a few batches more.
 pub(crate) async fn run(id: u32, cluster: Arc<Cluster>) {
-    let (brokers, history) = (cluster.world.brokers, &cluster.history);
-    let mut client = client(brokers);
+    let mut client = client(cluster.world.brokers);
     client.create_topic(PARTITIONS, &[]).await;
-    let (producer_id, producer_epoch) = loop {
+    let producer = loop {
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
         match client.ask_any::<InitProducerIdResponse>(ApiKey::InitProducerId, 4, &request).await {
             Ok(answer) if answer.error_code == 0 => break (answer.producer_id.0, answer.producer_epoch),
@@ -50,6 +49,17 @@ pub(crate) async fn run(id: u32, cluster: Arc<Cluster>) {
             }
         }
     };
+    write(id, cluster, client, producer).await;
+}
+
+/// The same for a producer that has its id and its epoch.
+pub(crate) async fn write(
+    id: u32,
+    cluster: Arc<Cluster>,
+    mut client: Client,
+    (producer_id, producer_epoch): (i64, i16),
+) {
+    let history = &cluster.history;
     let mut next: BTreeMap<i32, u32> = (0..PARTITIONS).map(|partition| (partition, 0)).collect();
     let mut left: BTreeMap<i32, u32> = next.keys().map(|partition| (*partition, CALM_BATCHES)).collect();
     while !left.is_empty() {

@@ -57,14 +57,19 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             return;
         }
 
-        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id);
-        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
-        while cluster.image().is_none_or(|image| image.topics.by_id(id).is_some()) {
-            let answer: io::Result<DeleteTopicsResponse> = client.ask_any(ApiKey::DeleteTopics, 6, &request).await;
-            tracing::info!("{TOPIC} is deleted: {}", answer.is_ok());
-            sleep(LOOK_AGAIN).await;
-        }
+        delete(&cluster, &mut client, id).await;
         deleted.insert(id);
+    }
+}
+
+/// Returns when the client's topic, which has this id, is deleted.
+pub(crate) async fn delete(cluster: &Cluster, client: &mut Client, id: Uuid) {
+    let topic = DeleteTopicState::default().with_name(None).with_topic_id(id);
+    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
+    while cluster.image().is_none_or(|image| image.topics.by_id(id).is_some()) {
+        let answer: io::Result<DeleteTopicsResponse> = client.ask_any(ApiKey::DeleteTopics, 6, &request).await;
+        tracing::info!("{} is deleted: {}", client.topic_name().0.as_str(), answer.is_ok());
+        sleep(LOOK_AGAIN).await;
     }
 }
 

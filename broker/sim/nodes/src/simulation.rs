@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
-const TICK: Duration = Duration::from_millis(2);
+pub(crate) const TICK: Duration = Duration::from_millis(2);
 /// Things break for so many times the patience of the checks: a minute in a quick world.
 const TROUBLE: u32 = 3;
 /// After so many more everything works again, and all clients have ended.
@@ -32,7 +32,7 @@ const PRODUCERS: u32 = 2;
 /// The first panic, in whatever task.
 pub(crate) static PANIC: Mutex<Option<String>> = Mutex::new(None);
 /// The clients that have not ended.
-static AT_WORK: Mutex<Vec<&str>> = Mutex::new(Vec::new());
+pub(crate) static AT_WORK: Mutex<Vec<&str>> = Mutex::new(Vec::new());
 static HAS_RECOVERED: AtomicBool = AtomicBool::new(false);
 
 /// What a simulation did.
@@ -48,7 +48,7 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     process::simulate(seed);
     tracing::info!("seed {seed}: {world:?}");
     let (patience, world) = (world.patience(), Arc::new(world));
-    milena_net::socket::replace(Box::new(Simulated(Arc::clone(&world))));
+    milena_net::socket::replace(Box::new(Simulated([(CLIENTS, Arc::clone(&world))].into())));
     milena_store::replace(Arc::new(store::Simulated));
     let cluster = Cluster::new(world, History::of(PRODUCERS as usize), patience * TROUBLE);
     let clients = Host::start(CLIENTS, outside(Arc::clone(&cluster)));
@@ -66,7 +66,7 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
             return Err(panic);
         }
         let allowed = RECOVERY + if HAS_RECOVERED.load(Ordering::Relaxed) { LAST_CHECKS } else { 0 };
-        if process::now() > cluster.calm_at + patience * allowed {
+        if process::now() > *cluster.calm_at.lock() + patience * allowed {
             let shortcomings: Vec<_> = (1..=cluster.world.nodes).filter_map(|id| cluster.shortcoming(id)).collect();
             return Err(format!("no recovery after the last fault: {:?} still wait; {shortcomings:?}", AT_WORK.lock()));
         }
@@ -132,7 +132,7 @@ async fn outside(cluster: Arc<Cluster>) {
     let faults = faults::run(shared()).await;
     tracing::info!("all faults are over");
     cluster.history.lock().calm(faults);
-    while clients.0.join_next().await.is_some() {}
+    clients.finish().await;
     if let Some(groups) = share_groups {
         clients.start("share groups", groups.finish());
         clients.0.join_next().await;
@@ -155,11 +155,16 @@ async fn outside(cluster: Arc<Cluster>) {
     }
 }
 
+/// The tasks for which a simulation waits.
 #[derive(Default)]
-struct Clients(JoinSet<()>);
+pub(crate) struct Clients(JoinSet<()>);
 
 impl Clients {
-    fn start(&mut self, name: &'static str, client: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) async fn finish(&mut self) {
+        while self.0.join_next().await.is_some() {}
+    }
+
+    pub(crate) fn start(&mut self, name: &'static str, client: impl Future<Output = ()> + Send + 'static) {
         AT_WORK.lock().push(name);
         self.0.spawn(async move {
             client.await;
@@ -171,7 +176,7 @@ impl Clients {
 }
 
 /// The metadata of all nodes is the same at the same offset.
-fn compare_images(cluster: &Cluster) -> Result<(), String> {
+pub(crate) fn compare_images(cluster: &Cluster) -> Result<(), String> {
     let images: Vec<_> = cluster.nodes().map(|node| node.image()).collect();
     for (index, image) in images.iter().enumerate() {
         if let Some(other) = images[..index].iter().find(|other| other.offset == image.offset && *other != image) {

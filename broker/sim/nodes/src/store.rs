@@ -21,7 +21,7 @@ const LATENESS_MAX: Duration = Duration::from_secs(10);
 /// The first four are those of a world without accidents.
 const PHASES: [Phase; 7] =
     [Phase::Works, Phase::Works, Phase::Fails, Phase::Stalls, Phase::Works, Phase::SlowsDown, Phase::RefusesRemovals];
-/// The number of the store that all nodes should have. The others have that of their node.
+/// The number of the store that all nodes of the site 0 should have. The others have that of their site or their node.
 const SHARED: i32 = 0;
 
 static STATE: Mutex<State> = Mutex::new(State {
@@ -160,7 +160,7 @@ fn request<T: Send + 'static>(
     changes: Vec<Change>,
     answer: impl FnOnce(&Objects, Phase) -> Option<T> + Send + 'static,
 ) -> Answer<T> {
-    let store = STATE.lock().astray.get(&host::current()).copied().unwrap_or(SHARED);
+    let store = STATE.lock().astray.get(&host::current()).copied().unwrap_or_else(host::site);
     Box::pin(async move {
         sleep(up_to(LATENCY_MAX)).await;
         while STATE.lock().phase == Phase::Stalls {

@@ -87,7 +87,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, version: Version) {
     let mut producer = Producer { client, version, is_wide, is_forgetful, id: -1, epoch: -1, sequences: [0; 2] };
     producer.begin().await;
     let (mut ends, mut left) = (BTreeMap::new(), CALM_TRANSACTIONS);
-    for number in (version as u32..).step_by(2) {
+    let first = history.lock().first_transaction;
+    for number in (first + version as u32..).step_by(2) {
         let end = producer.transact(number, rand::random_ratio(3, 4)).await;
         tracing::info!("transaction {number}: {end:?}");
         ends.insert(number, end);
@@ -101,14 +102,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, version: Version) {
 
     let (mut found, first_offset) = (Vec::new(), history.lock().first_offset);
     for partition in 0..PARTITIONS {
-        // No transaction is open any more.
-        let is_whole = |end, row: &kafka_protocol::messages::fetch_response::PartitionData| {
-            end == row.high_watermark && end == row.last_stable_offset
-        };
-        let source = Source { partition, replica: None, isolation: Isolation::ReadCommitted };
-        let records = read(&mut producer.client, source, first_offset, is_whole).await;
-        let numbers = records.iter().filter_map(|found| found.key.parse().ok());
-        let numbers: Vec<u32> = numbers.filter(|number| number % 2 == version as u32).collect();
+        let mut numbers = committed(&mut producer.client, partition, first_offset).await;
+        numbers.retain(|number| *number >= first && number % 2 == version as u32);
         assert!(numbers.is_sorted_by(|one, next| one < next), "a duplicate, or another order: {numbers:?}");
         found.push(numbers.into_iter().collect::<BTreeSet<_>>());
     }
@@ -121,6 +116,16 @@ pub(crate) async fn run(cluster: Arc<Cluster>, version: Version) {
         );
     }
     history.lock().committed.extend(found[0].iter().copied().flat_map(records_of));
+}
+
+/// The numbers of the committed transactions in a partition, as soon as none is open any more.
+pub(crate) async fn committed(client: &mut Client, partition: i32, first_offset: i64) -> Vec<u32> {
+    let is_whole = |end, row: &kafka_protocol::messages::fetch_response::PartitionData| {
+        end == row.high_watermark && end == row.last_stable_offset
+    };
+    let source = Source { partition, replica: None, isolation: Isolation::ReadCommitted };
+    let records = read(client, source, first_offset, is_whole).await;
+    records.iter().filter_map(|found| found.key.parse().ok()).collect()
 }
 
 /// The keys and values of a transaction: its number, which stays; a row, which a later one deletes; and a key that its producer

@@ -2,6 +2,8 @@
 
 use parking_lot::Mutex;
 
+use crate::host;
+
 static PRESENT: Mutex<Vec<Trouble>> = Mutex::new(Vec::new());
 
 /// Something that is wrong with the nodes that it names.
@@ -34,13 +36,28 @@ pub(crate) struct Lasting(Trouble);
 
 impl Trouble {
     pub(crate) fn begin(self) -> Lasting {
-        tracing::info!("FAULT {self:?}");
-        PRESENT.lock().push(self);
-        Lasting(self)
+        let trouble = self.of_hosts();
+        tracing::info!("FAULT {trouble:?}");
+        PRESENT.lock().push(trouble);
+        Lasting(trouble)
     }
 
     pub(crate) fn is_present(self) -> bool {
-        PRESENT.lock().contains(&self)
+        PRESENT.lock().contains(&self.of_hosts())
+    }
+
+    fn of_hosts(self) -> Self {
+        match self {
+            Self::Down(id) => Self::Down(host::of(id)),
+            Self::Off(id) => Self::Off(host::of(id)),
+            Self::Held(from, to) => Self::Held(host::of(from), host::of(to)),
+            Self::Lost(from, to) => Self::Lost(host::of(from), host::of(to)),
+            Self::Jitter(id) => Self::Jitter(host::of(id)),
+            Self::Refusing(id, port) => Self::Refusing(host::of(id), port),
+            Self::Hanging(id) => Self::Hanging(host::of(id)),
+            Self::Nameless(id) => Self::Nameless(host::of(id)),
+            Self::Accident(id) => Self::Accident(host::of(id)),
+        }
     }
 
     fn names(self, id: i32) -> bool {
@@ -68,5 +85,5 @@ impl Drop for Lasting {
 
 /// The present troubles of a node.
 pub(crate) fn of(id: i32) -> Vec<Trouble> {
-    PRESENT.lock().iter().copied().filter(|trouble| trouble.names(id)).collect()
+    PRESENT.lock().iter().copied().filter(|trouble| trouble.names(host::of(id))).collect()
 }

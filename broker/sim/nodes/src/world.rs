@@ -87,6 +87,18 @@ pub(crate) enum Kind {
     LostLogs,
     /// An operator restores the metadata and the logs from backups of different moments, and may undo that.
     Restores,
+    /// With `--mirror`: an operator pauses topics and resumes them.
+    Pauses,
+    /// With `--mirror`: an unclean election at the source takes records that the copy has.
+    UncleanElections,
+    /// With `--mirror`: a compacted topic is paused until the source has removed tombstones and markers. It brings `compaction`.
+    LateGaps,
+    /// With `--mirror`: a topic of the source begins with messages of formats 0 and 1.
+    OldFormats,
+    /// With `--mirror`: an operator interrupts the cut-over, and may undo it.
+    InterruptedStops,
+    /// With `--mirror`: the cut-over is forced while the source takes records.
+    ForcedStop,
 }
 
 /// Overrides the kinds of trouble that a seed draws.
@@ -98,6 +110,9 @@ pub(crate) struct Choice {
     /// Leaves these kinds of trouble out.
     #[arg(long, value_delimiter = ',')]
     pub(crate) without: Vec<Kind>,
+    /// Simulates two clusters. The second one mirrors the first, and takes its place.
+    #[arg(long)]
+    pub(crate) mirror: bool,
 }
 
 /// How machines may end without an order to.
@@ -146,12 +161,17 @@ pub(crate) struct World {
 }
 
 impl Kind {
+    /// Whether it needs two clusters.
+    pub(crate) fn is_of_mirrors(self) -> bool {
+        self >= Self::Pauses
+    }
+
     /// Share of the seeds that have it. `breadth` thins the faults out.
     fn share(self, breadth: f64) -> f64 {
         match self {
             Self::SlowNetwork | Self::SlowSyncs | Self::SlowNames | Self::UnsyncedPowerCuts => 0.2,
             Self::WideTransactions => 0.04,
-            Self::LostLogs | Self::Restores => 0.15,
+            Self::LostLogs | Self::Restores | Self::LateGaps => 0.15,
             Self::LogDirs => 0.7,
             Self::Voters
             | Self::Throttles
@@ -159,7 +179,10 @@ impl Kind {
             | Self::OldLogs
             | Self::MovedPartitions
             | Self::OlderCopies
-            | Self::FullDisks => 0.3,
+            | Self::FullDisks
+            | Self::UncleanElections
+            | Self::OldFormats
+            | Self::ForcedStop => 0.3,
             Self::Compaction => 0.4,
             Self::UnevenNetwork
             | Self::Stop
@@ -169,7 +192,9 @@ impl Kind {
             | Self::Policies
             | Self::WrongMounts
             | Self::RemovedFiles
-            | Self::StoreAccidents => 0.5,
+            | Self::StoreAccidents
+            | Self::Pauses
+            | Self::InterruptedStops => 0.5,
             Self::Kill | Self::PowerCut | Self::Cut => 0.7 * breadth,
             _ => 0.5 * breadth,
         }
@@ -183,7 +208,8 @@ impl Choice {
             let names = kinds.iter().filter_map(Kind::to_possible_value).map(|value| value.get_name().to_owned());
             (!kinds.is_empty()).then(|| format!("--{option}={}", names.collect::<Vec<_>>().join(",")))
         };
-        named("only", &self.only).into_iter().chain(named("without", &self.without)).collect()
+        let mirror = self.mirror.then(|| "--mirror".to_owned());
+        [named("only", &self.only), named("without", &self.without), mirror].into_iter().flatten().collect()
     }
 }
 
@@ -196,19 +222,23 @@ impl World {
             // These take no random number, so the rest of a world is the same with and without them.
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
+            kind if kind.is_of_mirrors() => choice.mirror && of_accidents.random_bool(kind.share(breadth)),
             kind if *kind >= Kind::LogDirs => seed % 2 == 1 && of_accidents.random_bool(kind.share(breadth)),
             kind => random.random_bool(kind.share(breadth)),
         };
         let drawn = Kind::value_variants().iter().copied().filter(is_drawn).collect();
         let mut kinds: BTreeSet<Kind> =
             if choice.only.is_empty() { drawn } else { choice.only.iter().copied().collect() };
+        if kinds.contains(&Kind::LateGaps) {
+            kinds.insert(Kind::Compaction);
+        }
         // A restore is judged by what its backup has, so nothing else may take records meanwhile.
         let has_restores = kinds.contains(&Kind::Restores);
         kinds.retain(|kind| !(choice.without.contains(kind) || has_restores && *kind == Kind::UnsyncedPowerCuts));
 
         let (nodes, brokers, voters) = match random.random_range(0..8) {
-            0 => (5, 5, 5),
-            1 => (5, 4, 3),
+            0 if !choice.mirror => (5, 5, 5),
+            1 if !choice.mirror => (5, 4, 3),
             2 => (4, 4, 3),
             _ => (3, 3, 3),
         };
@@ -228,7 +258,7 @@ impl World {
         let look_up_max = time(Kind::SlowNames, LOOK_UP_MS_MAX).unwrap_or_default();
         let pause_max = Duration::from_secs([2, 5, 5, 12][random.random_range(0..4)]);
         let faults_max = [1, 1, 2, 3][random.random_range(0..4)];
-        let idleness = [1, 4, 10, 10][random.random_range(0..4)];
+        let idleness = if choice.mirror { 4 } else { [1, 4, 10, 10][random.random_range(0..4)] };
         Self {
             nodes,
             brokers,

@@ -14,7 +14,7 @@ use crate::produce::{PARTITIONS, TOPIC};
 use crate::trouble::{self, Trouble};
 use crate::volume::Volume;
 use crate::world::up_to;
-use crate::{files, process};
+use crate::{files, host, process};
 
 /// How long a node runs with the wrong disk.
 const UNNOTICED_MAX: Duration = Duration::from_secs(8);
@@ -70,7 +70,7 @@ impl Operator {
         while process::now() < end {
             disk.leave_room(Some(0));
             sleep(fill_again).await;
-            let is_calm = self.all().into_iter().flat_map(trouble::of).eq([Trouble::Accident(id)]);
+            let is_calm = self.all().into_iter().flat_map(trouble::of).eq([Trouble::Accident(host::of(id))]);
             for index in 0..PARTITIONS {
                 let keeps_tiered = self.cluster.replica(id, TOPIC, index).is_some_and(|replica| {
                     let (start, end) = (replica.reader().log_start_offset(), replica.reader().log_end_offset());
