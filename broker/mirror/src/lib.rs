@@ -6,6 +6,7 @@ pub mod acl_rules;
 pub mod acls;
 pub mod api;
 pub mod configs;
+pub mod copy;
 pub mod cutover;
 mod lag;
 pub mod offsets;

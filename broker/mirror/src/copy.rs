@@ -1,0 +1,365 @@
+//! The copy of one partition, as its leader here sees it.
+//!
+//! [`PartitionCopy::ask`] says what to ask the source, and `answers` what each answer means. `duties` has the work on our own log,
+//! the reports to the controller and the progress. Every committed offset holds the source's record, or the copy fails.
+//!
+//! Absent: truncation. A failure leaves the log as it is.
+
+mod answers;
+mod batches;
+mod duties;
+mod lag;
+mod routing;
+mod session;
+#[cfg(test)]
+mod tests;
+
+use milena_metadata::mirror::{MirrorState, MirroredPartition, Reached};
+use milena_protocol::types::NO_LEADER_EPOCH;
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use uuid::Uuid;
+
+pub use answers::{Answer, Append};
+pub use duties::{Chore, Notice};
+pub use routing::{Listing, Listings, Need, Route};
+pub use session::{Limits, Session, Wanted};
+
+use crate::api::Transaction;
+use lag::Lag;
+use routing::{Routing, Verdict};
+
+/// The pause after the first setback. It doubles with each further one.
+const PAUSE_MIN_MS: i64 = 50;
+/// The longest such pause, and the pause between questions after the stop.
+const PAUSE_MAX_MS: i64 = 3_000;
+/// How many empty answers to probes show a gap before the source's end.
+const PROOFS: u8 = 3;
+
+/// Both clocks of the node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    /// It never falls.
+    pub steady_ms: i64,
+    /// Other nodes understand it.
+    pub wall_ms: Timestamp,
+}
+
+/// What the metadata says about the partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Terms {
+    /// The epoch in which this broker leads.
+    pub leader_epoch: LeaderEpoch,
+    /// The state of the topic.
+    pub state: MirrorState,
+    /// Nil if the source has no topic ids.
+    pub source_topic_id: Uuid,
+    /// What leaders have reported.
+    pub stored: MirroredPartition,
+    /// `None` unless the topic is compacted.
+    pub delete_retention_ms: Option<i64>,
+}
+
+/// Our log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Local {
+    /// The log start offset.
+    pub start: Offset,
+    /// The log end offset.
+    pub end: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// Whether a transaction lacks a committed marker.
+    pub has_open_transaction: bool,
+}
+
+/// A question to the source. Its answer counts only while the copy is in the same step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ask {
+    /// Whom to ask.
+    pub route: Route,
+    /// `None` asks ListOffsets for the log start and the high watermark.
+    pub fetch: Option<Fetch>,
+    step: u64,
+    at: Now,
+}
+
+/// A fetch of one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fetch {
+    /// The fetch offset.
+    pub offset: Offset,
+    /// The source's epoch of our last batch, or -1.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// Whether the answer is compared with our last batch, and not appended.
+    pub compares: bool,
+    /// Whether the source has more records for us.
+    pub is_behind: bool,
+    /// Whether the fetch needs a request in which only probes take part, so that an empty answer has a meaning.
+    pub is_probe: bool,
+}
+
+/// The state machine of one partition. It lives for as long as this broker leads.
+#[derive(Debug)]
+pub struct PartitionCopy {
+    terms: Terms,
+    phase: Phase,
+    /// Rises whenever the answers in flight become useless.
+    step: u64,
+    routing: Routing,
+    /// The source's leadership that is known to continue our log.
+    checked: Option<Route>,
+    /// Where this copy has left the log end.
+    end: Offset,
+    /// Whether the log may still begin anywhere.
+    is_new: bool,
+    /// The source's epoch of a batch, and the offset behind that batch.
+    last_epoch: Option<(LeaderEpoch, Offset)>,
+    /// The log start to follow.
+    source_start: Offset,
+    gap: Option<Gap>,
+    lag: Lag,
+    /// For a topic that joins: the time of its last batch. The source's own records are newer.
+    last_timestamp: Timestamp,
+    setbacks: u32,
+    rests_until_ms: i64,
+    trouble: Option<String>,
+    reports_at_ms: i64,
+    has_warned: bool,
+    /// Whether the source's records behind the stop offset are a copy of ours. `None` until it has some.
+    is_followed_back: Option<bool>,
+    open_transactions: Vec<Transaction>,
+    aborted_transactions: Vec<Transaction>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Phase {
+    /// Compares the last batch until the route is checked, and then copies.
+    Fetching,
+    /// Asks for the source's bounds. `refused` is the offset that was out of range.
+    Locating { refused: Option<Offset> },
+    /// The source's log starts here, behind our end. Its first batch may begin earlier.
+    Skipping(Offset),
+    /// The source continues the log, and the metadata must say so before the first append.
+    Joined,
+    /// The log has all records of a source that ends here.
+    Complete(Offset),
+    /// This leadership appends no more, and the log ends here.
+    Closed(Offset),
+    /// With the reason, until the controller has it.
+    Failed(String),
+}
+
+/// The source names the end `source_end`, and sends nothing for `offset`.
+#[derive(Debug, Clone, Copy)]
+struct Gap {
+    offset: Offset,
+    source_end: Offset,
+    proofs: u8,
+    probes_at_ms: i64,
+}
+
+impl Terms {
+    fn copies(&self) -> bool {
+        self.stored.stop_offset.is_none()
+            && matches!(self.state, MirrorState::Mirroring | MirrorState::Stopping | MirrorState::Ending)
+    }
+}
+
+impl Local {
+    fn is_empty(&self) -> bool {
+        self.start >= self.end
+    }
+}
+
+impl PartitionCopy {
+    /// A copy that knows nothing of the source yet.
+    pub fn new(terms: Terms, local: Local) -> Self {
+        Self {
+            terms,
+            phase: Phase::Fetching,
+            step: 0,
+            routing: Routing::new(terms.source_topic_id),
+            checked: None,
+            end: local.end,
+            is_new: local.end == 0,
+            last_epoch: None,
+            source_start: 0,
+            gap: None,
+            lag: Lag::default(),
+            last_timestamp: 0,
+            setbacks: 0,
+            rests_until_ms: 0,
+            trouble: None,
+            reports_at_ms: 0,
+            has_warned: false,
+            is_followed_back: None,
+            open_transactions: Vec::new(),
+            aborted_transactions: Vec::new(),
+        }
+    }
+
+    /// The epoch in which this broker leads.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.terms.leader_epoch
+    }
+
+    /// Whether the cut-over waits for this partition.
+    pub fn is_ending(&self) -> bool {
+        self.terms.stored.stop_offset.is_none() && matches!(self.terms.state, MirrorState::Ending | MirrorState::Forced)
+    }
+
+    /// Follows the metadata.
+    pub fn on_terms(&mut self, terms: Terms) {
+        let before = std::mem::replace(&mut self.terms, terms);
+        let identity = |terms: &Terms| (terms.leader_epoch, terms.stored.joins_at, terms.stored.stop_offset);
+        let goes_on = before.state == terms.state || (before.copies() && terms.copies());
+        if identity(&before) != identity(&terms) || !goes_on {
+            self.restart();
+        } else if before.state != terms.state && self.is_ending() {
+            // The broker that answers may have lost its leadership, and then its end stands still.
+            self.routing.forget_route();
+            self.step += 1;
+        }
+    }
+
+    /// Repeats all checks.
+    pub fn restart(&mut self) {
+        self.enter(Phase::Fetching);
+        self.lose_route();
+        self.routing.trust();
+        (self.setbacks, self.rests_until_ms, self.reports_at_ms, self.trouble) = (0, 0, 0, None);
+    }
+
+    /// The broker of the source that has led last. `None` if the copy has nothing to ask.
+    pub fn source_leader(&self) -> Option<i32> {
+        self.routing.last_leader().filter(|_| self.needs_source())
+    }
+
+    /// Whether the copy waits for the source's Metadata. `None` if it has nothing to ask, or rests.
+    pub fn need(&self, now: Now) -> Option<Need> {
+        if !self.needs_source() || now.steady_ms < self.rests_until_ms {
+            return None;
+        }
+        // The usual broker may have old Metadata.
+        let is_stuck = self.routing.has_doubt() || self.setbacks % 4 == 3;
+        Some(match self.routing.route() {
+            Some(_) => Need::Nothing,
+            None if self.is_ending() || (self.terms.copies() && is_stuck) => Need::AllBrokers,
+            None => Need::AnyBroker,
+        })
+    }
+
+    /// Takes what brokers of the source say about the partition. `are_all` is true if every broker has answered.
+    pub fn on_listings(&mut self, listings: &[Listing], are_all: bool, now: Now) {
+        if !self.needs_source() {
+            return;
+        }
+        match self.routing.on_listings(listings, are_all, now.steady_ms) {
+            Verdict::Unchanged => {}
+            Verdict::Routed => self.enter(Phase::Fetching),
+            Verdict::Lost(reason) if self.terms.copies() => self.fail(reason),
+            Verdict::Lost(trouble) | Verdict::Unclear(trouble) => self.start_over(trouble, now),
+        }
+    }
+
+    /// The source gives no Metadata.
+    pub fn on_no_listing(&mut self, trouble: String, now: Now) {
+        if self.needs_source() && self.routing.route().is_none() {
+            self.start_over(trouble, now);
+        }
+    }
+
+    /// What to ask the source now. Do not call it while an [`Append`] is under way.
+    pub fn ask(&mut self, local: Local, now: Now) -> Option<Ask> {
+        self.need(now)?;
+        let route = self.routing.route()?;
+        if !self.terms.copies() {
+            return Some(Ask { route, fetch: None, step: self.step, at: now });
+        }
+        if local.end != self.end {
+            (self.end, self.checked) = (local.end, None);
+            self.enter(Phase::Fetching);
+        }
+        if let Some(joins_at) = self.terms.stored.joins_at.filter(|joins_at| *joins_at != local.end) {
+            let (first, last) = (joins_at.min(local.end), joins_at.max(local.end) - 1);
+            let owner = if local.end > joins_at { "this cluster" } else { "the source" };
+            self.fail(format!(
+                "the source's copy of this log stopped at offset {joins_at}, and only {owner} has the offsets {first} to {last}"
+            ));
+            return None;
+        }
+
+        let (offset, compares) = match self.phase {
+            Phase::Locating { .. } => return Some(Ask { route, fetch: None, step: self.step, at: now }),
+            Phase::Skipping(start) => (start, false),
+            _ if self.checked != Some(route) && !local.is_empty() => (local.end - 1, true),
+            _ => (local.end, false),
+        };
+        let epoch = self.last_epoch.filter(|(_, end)| *end == offset && offset == local.end);
+        let is_due = |gap: Gap| gap.offset == offset && gap.proofs < PROOFS && gap.probes_at_ms <= now.steady_ms;
+        let fetch = Fetch {
+            offset,
+            last_fetched_epoch: epoch.map_or(NO_LEADER_EPOCH, |(epoch, _)| epoch),
+            compares,
+            is_behind: !compares && self.lag.source_end().is_some_and(|end| end > offset),
+            is_probe: self.gap.is_some_and(is_due),
+        };
+        Some(Ask { route, fetch: Some(fetch), step: self.step, at: now })
+    }
+
+    /// Why the copy has failed. Call [`PartitionCopy::restart`] when the controller has stored that.
+    pub fn failure(&self) -> Option<&str> {
+        if let Phase::Failed(reason) = &self.phase { Some(reason) } else { None }
+    }
+
+    fn needs_source(&self) -> bool {
+        let is_asking = matches!(self.phase, Phase::Fetching | Phase::Locating { .. } | Phase::Skipping(_));
+        is_asking && (self.terms.copies() || self.terms.stored.stop_offset.is_some())
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        self.phase = phase;
+        self.step += 1;
+    }
+
+    fn fail(&mut self, reason: String) {
+        self.enter(Phase::Failed(reason));
+        self.lose_route();
+    }
+
+    fn lose_route(&mut self) {
+        self.routing.forget_route();
+        self.lag.on_silence();
+        (self.checked, self.gap, self.source_start) = (None, None, 0);
+    }
+
+    /// After a pause, looks for the source's leader and compares the last batch again.
+    fn start_over(&mut self, trouble: String, now: Now) {
+        self.enter(Phase::Fetching);
+        self.lose_route();
+        self.rest(trouble, now);
+    }
+
+    fn rest(&mut self, trouble: String, now: Now) {
+        self.rests_until_ms = now.steady_ms + (PAUSE_MIN_MS << self.setbacks.min(10)).min(PAUSE_MAX_MS);
+        self.setbacks = self.setbacks.saturating_add(1);
+        self.trouble = Some(trouble);
+    }
+
+    /// Up to where the source has nothing that the log lacks.
+    fn complete_up_to(&self, local: Local) -> Offset {
+        let gap = self.gap.filter(|gap| gap.offset == local.end && gap.proofs >= PROOFS);
+        gap.map_or(local.end, |gap| gap.source_end)
+    }
+
+    /// The same for what is committed.
+    fn committed_up_to(&self, local: Local) -> Offset {
+        if local.high_watermark < local.end { local.high_watermark } else { self.complete_up_to(local) }
+    }
+
+    /// The newest end of the source that this leader or an earlier one has reached, if the log still has it.
+    fn reached(&self, local: Local) -> Option<Reached> {
+        let both = self.lag.reached().into_iter().chain(self.terms.stored.reached);
+        both.filter(|reached| reached.offset <= local.end).max_by_key(|reached| (reached.offset, reached.at_ms))
+    }
+}

@@ -1,0 +1,336 @@
+//! What each answer of the source means for the copy.
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use milena_metadata::mirror::Reached;
+use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::planted::{self, Bug};
+
+use super::batches::{self, Batch};
+use super::routing::refusal;
+use super::{Ask, Fetch, Gap, Local, Now, PAUSE_MAX_MS, PAUSE_MIN_MS, PROOFS, PartitionCopy, Phase};
+
+/// How long a compacted partition gets no records before the first probe.
+const STARVED_MS: i64 = 1_000;
+/// The pause after an empty answer at a gap. The source does not let such a fetch wait.
+const GAP_PAUSE_MS: i64 = 250;
+
+/// What the source says about one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// It has served the fetch.
+    Records {
+        /// Batches, of which the last may be cut. There may be none.
+        records: Bytes,
+        /// Its log start offset.
+        start: Offset,
+        /// Its high watermark. The records may reach beyond it.
+        end: Offset,
+        /// Whether the answer has no records of any partition, and no quota has held it back.
+        is_idle: bool,
+    },
+    /// Its log shares no more than the offsets below this one with `last_fetched_epoch`.
+    Diverging(Offset),
+    /// The answer to ListOffsets. A new leader refuses that until its high watermark is as high as any earlier one (KIP-207).
+    Bounds {
+        /// Its log start offset.
+        start: Offset,
+        /// Its high watermark.
+        end: Offset,
+    },
+    /// An error code.
+    Refused(i16),
+    /// No answer, and why.
+    Broken(String),
+}
+
+/// Batches to append.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Append {
+    /// Whether the log has no records, and must first move to `at`.
+    pub moves_log: bool,
+    /// Where the log must end.
+    pub at: Offset,
+    /// Whole batches. There may be none if the log moves.
+    pub records: Bytes,
+    last_epoch: Option<(LeaderEpoch, Offset)>,
+}
+
+/// A fetch that the source has served.
+struct Served<'a> {
+    ask: &'a Ask,
+    fetch: Fetch,
+    records: Bytes,
+    start: Offset,
+    end: Offset,
+    is_idle: bool,
+    local: Local,
+    now: Now,
+}
+
+impl PartitionCopy {
+    /// Takes an answer. If the fetch compares and has records, `last_batch` must be that of our log.
+    pub fn on_answer(
+        &mut self,
+        ask: &Ask,
+        answer: Answer,
+        last_batch: Option<&[u8]>,
+        local: Local,
+        now: Now,
+    ) -> Option<Append> {
+        if ask.step != self.step || (self.terms.copies() && local.end != self.end) {
+            return None;
+        }
+        match (answer, ask.fetch) {
+            (Answer::Records { records, start, end, is_idle }, Some(fetch)) if end >= 0 => {
+                let served = Served { ask, fetch, records, start, end, is_idle, local, now };
+                return self.on_served(&served, last_batch).unwrap_or_else(|error| {
+                    self.start_over(format!("the batches at offset {} cannot be read: {error}", fetch.offset), now);
+                    None
+                });
+            }
+            (Answer::Bounds { start, end }, None) if start >= 0 && end >= 0 => {
+                self.on_bounds(ask, start, end, local, now);
+            }
+            (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.diverge(ask, format!(
+                "the source has lost records of its leader epoch {} that this cluster has: the logs part at offset {} or before, and the copy ends at {}",
+                fetch.last_fetched_epoch,
+                shared.min(local.end - 1),
+                local.end
+            )),
+            (Answer::Refused(code), Some(fetch)) if code == ResponseError::OffsetOutOfRange.code() => {
+                self.enter(Phase::Locating { refused: Some(fetch.offset) });
+            }
+            (Answer::Refused(code), _) => self.start_over(refusal(code), now),
+            (Answer::Broken(trouble), _) => self.start_over(trouble, now),
+            _ => self.start_over("the source's answer does not fit the request".to_owned(), now),
+        }
+        None
+    }
+
+    /// Takes the outcome of an append: the new log end, or why it has failed.
+    pub fn on_appended(&mut self, append: &Append, outcome: Result<Offset, String>, now: Now) {
+        match outcome {
+            Ok(end) => {
+                (self.end, self.last_epoch) = (end, append.last_epoch);
+                (self.is_new, self.setbacks, self.trouble) = (false, 0, None);
+            }
+            Err(error) => self.rest(format!("this broker cannot append at offset {}: {error}", append.at), now),
+        }
+    }
+
+    fn on_served(&mut self, served: &Served<'_>, last_batch: Option<&[u8]>) -> Result<Option<Append>, String> {
+        let &Served { ask, fetch, end, local, .. } = served;
+        let batches = batches::walk(&served.records)?;
+        if batches.first().is_some_and(|first| first.end() <= fetch.offset) {
+            return Err("the source has sent earlier ones".to_owned());
+        }
+        if batches.is_empty() && end < local.end.max(self.lag.source_end().unwrap_or(0)) {
+            // Either the source has lost records, or its new leader does not know the high watermark yet.
+            self.lag.on_silence();
+            self.enter(Phase::Locating { refused: None });
+            return Ok(None);
+        }
+
+        let is_exhausted = batches.is_empty() && (end <= fetch.offset || self.proves_gap(served));
+        if !fetch.compares {
+            return self.copy(served, &batches, is_exhausted);
+        }
+        match batches.first() {
+            Some(theirs) => self.compare(served, theirs, last_batch)?,
+            // Compaction has removed the batch, and everything behind it.
+            None if is_exhausted => self.checked = Some(ask.route),
+            None => {}
+        }
+        Ok(None)
+    }
+
+    fn compare(&mut self, served: &Served<'_>, theirs: &Batch<'_>, last_batch: Option<&[u8]>) -> Result<(), String> {
+        let (ask, end) = (served.ask, served.local.end);
+        let ours = batches::walk(last_batch.unwrap_or_default())?;
+        theirs.check_crc()?;
+        let first = theirs.first_offset()?;
+
+        let differs = match ours.first() {
+            _ if first < end && theirs.end() > end => true,
+            Some(ours) if first < ours.end() => !batches::are_same(ours, theirs)?,
+            _ => false,
+        };
+        if differs {
+            let last = end - 1;
+            self.diverge(ask, format!(
+                "the source has other records than this cluster at the offsets {first} to {last}, and perhaps before them"
+            ));
+            return Ok(());
+        }
+
+        // An epoch from an earlier answer says more: the next fetch shows whether the source still has that history.
+        if theirs.end() == end && self.last_epoch.is_none_or(|(_, known)| known != end) {
+            self.last_epoch = theirs.epoch();
+        }
+        self.last_timestamp = ours.first().map_or(0, Batch::max_timestamp).min(served.now.wall_ms);
+        self.checked = Some(ask.route);
+        Ok(())
+    }
+
+    fn copy(
+        &mut self,
+        served: &Served<'_>,
+        batches: &[Batch<'_>],
+        is_exhausted: bool,
+    ) -> Result<Option<Append>, String> {
+        let &Served { ask, fetch, end, local, now, .. } = served;
+        let first = batches.first().map(Batch::first_offset).transpose()?;
+        let at = first.map_or(fetch.offset, |first| first.min(fetch.offset));
+        if fetch.offset > local.end {
+            if first.is_none() && !is_exhausted {
+                return Ok(None);
+            }
+            if at > local.end && !(self.is_new && local.is_empty()) {
+                let (from, to) = (local.end, at - 1);
+                self.fail(format!("the source has deleted the offsets {from} to {to} before they were copied"));
+                return Ok(None);
+            }
+            self.enter(Phase::Fetching);
+        }
+        if at < local.end && !local.is_empty() {
+            let last = local.end - 1;
+            self.diverge(ask, format!(
+                "the source has other records than this cluster at the offsets {at} to {last}: its batch goes on behind them"
+            ));
+            return Ok(None);
+        }
+
+        self.checked = Some(ask.route);
+        self.routing.trust();
+        if self.terms.stored.joins_at.is_some() {
+            self.enter(Phase::Joined);
+            return Ok(None);
+        }
+        if let Some(reason) = self.late_gap(served, batches, is_exhausted)? {
+            self.fail(reason);
+            return Ok(None);
+        }
+        self.source_start = served.start.min(fetch.offset);
+        self.lag.on_end(end, ask.at, now);
+
+        if batches.is_empty() && at == local.end {
+            self.on_nothing_new(served, is_exhausted);
+            return Ok(None);
+        }
+        if local.is_empty() {
+            self.lag.begin(Reached { offset: at, at_ms: ask.at.wall_ms });
+        }
+        self.gap = None;
+        let records = served.records.slice(..batches.iter().map(Batch::size).sum::<usize>());
+        Ok(Some(Append { moves_log: at != local.end, at, records, last_epoch: batches.last().and_then(Batch::epoch) }))
+    }
+
+    fn on_nothing_new(&mut self, served: &Served<'_>, is_exhausted: bool) {
+        let &Served { end, local, now, .. } = served;
+        self.lag.on_committed(self.committed_up_to(local), local.high_watermark);
+        if !is_exhausted {
+            return;
+        }
+        (self.is_new, self.setbacks, self.trouble) = (false, 0, None);
+        if self.is_ending() && local.high_watermark == local.end && !local.has_open_transaction {
+            self.enter(Phase::Locating { refused: None });
+        } else if end > local.end {
+            self.rests_until_ms = now.steady_ms + GAP_PAUSE_MS;
+        }
+    }
+
+    /// Notes an answer without records below the source's end. The source may also be reading its tier, or have no room left in
+    /// the answer. A compacted topic has no tier, and an idle answer has room.
+    fn proves_gap(&mut self, served: &Served<'_>) -> bool {
+        let &Served { fetch, end, is_idle, now, .. } = served;
+        if self.terms.delete_retention_ms.is_none() {
+            return false;
+        }
+        let known = self.gap.filter(|gap| (gap.offset, gap.source_end) == (fetch.offset, end));
+        let new = Gap { offset: fetch.offset, source_end: end, proofs: 0, probes_at_ms: now.steady_ms + STARVED_MS };
+        let gap = self.gap.insert(known.unwrap_or(new));
+        if fetch.is_probe {
+            gap.proofs += u8::from(is_idle);
+            gap.probes_at_ms = now.steady_ms + if is_idle { GAP_PAUSE_MS } else { STARVED_MS };
+        }
+        gap.proofs >= PROOFS
+    }
+
+    /// The reason to fail, if the source may have removed a tombstone or a marker that our records need.
+    fn late_gap(
+        &self,
+        served: &Served<'_>,
+        batches: &[Batch<'_>],
+        is_exhausted: bool,
+    ) -> Result<Option<String>, String> {
+        let &Served { end, local, now, .. } = served;
+        let Some(retention_ms) = self.terms.delete_retention_ms else { return Ok(None) };
+        let is_in_time = self.reached(local).is_some_and(|it| now.wall_ms.saturating_sub(it.at_ms) < retention_ms);
+        if is_in_time || local.is_empty() || planted::is(Bug::CopyAcrossLateGap) {
+            return Ok(None);
+        }
+
+        let at_the_end = (is_exhausted && end > local.end).then_some(local.end..end);
+        Ok(batches::first_gap(batches, local.end)?.or(at_the_end).map(|gap| {
+            format!(
+                "the source has compacted the offsets {} to {}, and the copy is more than delete.retention.ms ({retention_ms}) \
+                 behind: it may have missed tombstones or transaction markers",
+                gap.start,
+                gap.end - 1
+            )
+        }))
+    }
+
+    fn on_bounds(&mut self, ask: &Ask, start: Offset, end: Offset, local: Local, now: Now) {
+        self.lag.on_certain_end(end);
+        let Phase::Locating { refused } = self.phase else {
+            // The partition has a stop offset.
+            self.lag.on_end(end, ask.at, now);
+            (self.rests_until_ms, self.setbacks, self.trouble) = (now.steady_ms + PAUSE_MAX_MS, 0, None);
+            return;
+        };
+
+        self.enter(Phase::Fetching);
+        if end < local.end {
+            let last = local.end - 1;
+            let reason =
+                format!("the source ends at offset {end}, and only this cluster has the offsets {end} to {last}");
+            if self.routing.is_certain() && !planted::is(Bug::IgnoreSourceDivergence) {
+                self.fail(reason);
+            } else {
+                self.routing.doubt_leader(now.steady_ms);
+                self.start_over(reason, now);
+            }
+        } else if let Some(offset) = refused.filter(|offset| *offset >= start) {
+            // This is also the answer to an epoch that the source does not know.
+            self.last_epoch = None;
+            self.start_over(format!("the source has the offset {offset}, but does not serve it"), now);
+        } else if start > local.end {
+            self.enter(Phase::Skipping(start));
+        } else if refused.is_some() {
+            // The source has deleted the batch to compare, and nothing behind it.
+            self.checked = Some(ask.route);
+        } else if self.may_end_at(end, ask, local) {
+            self.enter(Phase::Complete(end));
+        } else {
+            self.rests_until_ms = now.steady_ms + PAUSE_MIN_MS;
+        }
+    }
+
+    fn may_end_at(&self, end: Offset, ask: &Ask, local: Local) -> bool {
+        self.is_ending()
+            && self.terms.stored.joins_at.is_none()
+            && self.checked == Some(ask.route)
+            && self.committed_up_to(local) == end
+            && !local.has_open_transaction
+    }
+
+    fn diverge(&mut self, ask: &Ask, reason: String) {
+        if planted::is(Bug::IgnoreSourceDivergence) {
+            (self.checked, self.last_epoch) = (Some(ask.route), None);
+        } else {
+            self.fail(reason);
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! What a copy does besides asking the source: work on our own log, reports to the controller, and what operators see.
+
+use bytes::BytesMut;
+use milena_metadata::mirror::{Finding, MirrorState, Reached};
+use milena_protocol::{LeaderEpoch, Offset};
+
+use super::{Local, Now, PartitionCopy, Phase, batches};
+use crate::api::{Progress, Transaction};
+
+/// The shortest pause between two reports.
+const REPORT_MIN_MS: i64 = 1_000;
+/// The longest pause between two reports of `Reached`.
+const REPORT_MAX_MS: i64 = 3_600_000;
+/// A copy that is less behind gets no warning, however short `delete.retention.ms` is.
+const WARNING_MIN_MS: i64 = 2_000;
+
+/// Work on our own log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Chore {
+    /// Raise the log start to this offset.
+    FollowStart(Offset),
+    /// End the copy.
+    Close {
+        /// A batch to append first at this log end. It closes the gap before the source's end.
+        filler: Option<(Offset, BytesMut)>,
+    },
+    /// Abort the open transactions, and end the copy.
+    Force,
+}
+
+/// Something to log, once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Notice {
+    /// The copy is half of `delete.retention.ms` behind.
+    FallsBehind,
+    /// The source has got records after the stop.
+    LateRecords,
+}
+
+impl PartitionCopy {
+    /// The next work on our log. Call it regularly, but not while a chore is under way.
+    pub fn chore(&mut self, local: Local, now: Now) -> Option<Chore> {
+        self.lag.on_committed(self.committed_up_to(local), local.high_watermark);
+        let start = self.source_start.min(local.high_watermark);
+        if start > local.start {
+            // The next answer names it again. So a start that cannot move does not hold up the end.
+            if start == self.source_start {
+                self.source_start = 0;
+            }
+            return Some(Chore::FollowStart(start));
+        }
+
+        match self.phase {
+            _ if !self.is_ending() || now.steady_ms < self.rests_until_ms => None,
+            Phase::Complete(end) => {
+                Some(Chore::Close { filler: (end > local.end).then(|| (local.end, batches::empty_batch(end))) })
+            }
+            Phase::Fetching if self.terms.state == MirrorState::Forced => Some(Chore::Force),
+            _ => None,
+        }
+    }
+
+    /// Takes the outcome of ending the copy in `leader_epoch`: the log end, or `None` if a transaction is open.
+    pub fn on_closed(&mut self, leader_epoch: LeaderEpoch, outcome: Result<Option<Offset>, String>, now: Now) {
+        let is_closing = matches!(self.phase, Phase::Complete(_)) || self.terms.state == MirrorState::Forced;
+        if leader_epoch != self.terms.leader_epoch || !self.is_ending() || !is_closing {
+            return;
+        }
+        match outcome {
+            Ok(Some(end)) => {
+                (self.reports_at_ms, self.trouble) = (0, None);
+                self.enter(Phase::Closed(end));
+            }
+            Ok(None) => self.start_over("a transaction is open".to_owned(), now),
+            Err(error) => self.rest(format!("this broker cannot end the copy: {error}"), now),
+        }
+    }
+
+    /// Notes why the log start could not follow.
+    pub fn on_start_refused(&mut self, error: &str) {
+        self.trouble = Some(format!("this broker cannot follow the source's log start: {error}"));
+    }
+
+    /// Whether to list the open transactions again.
+    pub fn lists_transactions(&self, local: Local) -> bool {
+        let is_copy = self.terms.stored.stop_offset.is_none();
+        is_copy && (local.has_open_transaction || !self.open_transactions.is_empty())
+    }
+
+    /// Takes that list.
+    pub fn on_open_transactions(&mut self, open: Vec<Transaction>) {
+        self.open_transactions = open;
+    }
+
+    /// Remembers what a forced cut-over has aborted.
+    pub fn on_aborted(&mut self, aborted: &[Transaction]) {
+        self.aborted_transactions.extend_from_slice(aborted);
+    }
+
+    /// What to tell the controller now. It comes again later, until the metadata has it.
+    pub fn finding(&mut self, local: Local, now: Now) -> Option<Finding> {
+        if now.steady_ms < self.reports_at_ms || self.terms.stored.stop_offset.is_some() {
+            return None;
+        }
+        let stored = self.terms.stored.reached;
+        let is_newer = |new: &Reached| stored.is_none_or(|old| (old.offset, old.at_ms) < (new.offset, new.at_ms));
+        let finding = match self.phase {
+            Phase::Closed(end) => (local.high_watermark >= end).then_some(Finding::Ended(end)),
+            Phase::Joined => {
+                // The source has been compacting since its own stop, and not only since this mirror began.
+                let parted = Reached { offset: local.end, at_ms: self.last_timestamp };
+                let is_compacted = self.terms.delete_retention_ms.is_some();
+                Some(if is_compacted && is_newer(&parted) { Finding::Reached(parted) } else { Finding::Joined })
+            }
+            _ => {
+                let interval_ms = (self.terms.delete_retention_ms? / 10).clamp(REPORT_MIN_MS, REPORT_MAX_MS);
+                let is_due =
+                    |new: &Reached| stored.is_none_or(|old| new.at_ms.saturating_sub(old.at_ms) >= interval_ms);
+                let reached = self.lag.reached().filter(|new| new.offset <= local.high_watermark);
+                reached.filter(is_newer).filter(is_due).map(Finding::Reached)
+            }
+        }?;
+        self.reports_at_ms = now.steady_ms + REPORT_MIN_MS;
+        Some(finding)
+    }
+
+    /// Whether the source has records behind the stop offset, and it is not known yet whether it mirrors them from here.
+    pub fn asks_who_wrote(&self, now: Now) -> bool {
+        let behind_stop = self.terms.stored.stop_offset.zip(self.lag.recent_end(now));
+        self.is_followed_back.is_none() && behind_stop.is_some_and(|(stop_offset, end)| end > stop_offset)
+    }
+
+    /// Takes the answer to that.
+    pub fn on_followed_back(&mut self, is_followed_back: bool) {
+        (self.is_followed_back, self.has_warned) = (Some(is_followed_back), false);
+    }
+
+    /// What has become worth a warning.
+    pub fn notice(&mut self, local: Local, now: Now) -> Option<Notice> {
+        let notice = match self.is_followed_back {
+            Some(false) => Some(Notice::LateRecords),
+            _ => self.threat(local, now).map(|_| Notice::FallsBehind),
+        };
+        let has_warned = std::mem::replace(&mut self.has_warned, notice.is_some());
+        notice.filter(|_| !has_warned)
+    }
+
+    /// What operators see.
+    pub fn progress(&self, local: Local, now: Now) -> Progress {
+        let known = Progress {
+            end: local.high_watermark,
+            source_end: self.lag.source_end(),
+            aborted_transactions: self.aborted_transactions.clone(),
+            trouble: self.failure().map(str::to_owned).or_else(|| self.trouble.clone()),
+            ..Progress::default()
+        };
+        let recent_end = self.lag.recent_end(now);
+        if let Some(stop_offset) = self.terms.stored.stop_offset {
+            let late_records = match self.is_followed_back {
+                Some(true) => Some(0),
+                Some(false) => known.source_end.map(|end| (end - stop_offset).max(0)),
+                None => recent_end.filter(|end| *end <= stop_offset).map(|_| 0),
+            };
+            return Progress { late_records, ..known };
+        }
+
+        let lag_records = recent_end.map(|end| (end - self.committed_up_to(local)).max(0));
+        let age_ms = self.lag.reached().map(|reached| now.wall_ms.saturating_sub(reached.at_ms).max(1));
+        let threat = self.threat(local, now).map(|(behind_ms, retention_ms)| {
+            format!(
+                "the copy is {behind_ms} ms behind, and a gap fails it after {retention_ms} ms: let it catch up, or raise \
+                 delete.retention.ms at the source"
+            )
+        });
+        let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).collect();
+        Progress {
+            lag_records,
+            lag_ms: lag_records.and_then(|lag| if lag == 0 { Some(0) } else { age_ms }),
+            quiet_ms: self.lag.quiet_ms(now),
+            open_transactions: self.open_transactions.clone(),
+            trouble: (!troubles.is_empty()).then(|| troubles.join("; ")),
+            ..known
+        }
+    }
+
+    /// How far the copy is behind and `delete.retention.ms`, if half of that has passed.
+    fn threat(&self, local: Local, now: Now) -> Option<(i64, i64)> {
+        let retention_ms = self.terms.delete_retention_ms?;
+        let behind_ms = now.wall_ms.saturating_sub(self.reached(local)?.at_ms);
+        let may_go_on = self.terms.copies() || self.terms.state == MirrorState::Paused;
+        let is_near = behind_ms >= (retention_ms / 2).max(WARNING_MIN_MS);
+        (may_go_on && is_near && !local.is_empty()).then_some((behind_ms, retention_ms))
+    }
+}

@@ -1,0 +1,107 @@
+//! The ends that the source has named, and how old the newest one is that the copy has reached.
+
+use milena_metadata::mirror::Reached;
+use milena_protocol::Offset;
+
+use super::Now;
+
+/// How long an answer tells the source's end.
+const RECENT_MS: i64 = 10_000;
+/// Maximum ends that wait for the copy.
+const AHEAD_MAX: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct Lag {
+    source_end: Option<Offset>,
+    /// When the source first named that end.
+    same_since_ms: Option<i64>,
+    /// When the last answered question was sent. `None` after an error.
+    asked_ms: Option<i64>,
+    /// The ends that are not reached yet, oldest first.
+    ahead: Vec<Reached>,
+    reached: Option<Reached>,
+}
+
+impl Lag {
+    pub(super) fn source_end(&self) -> Option<Offset> {
+        self.source_end
+    }
+
+    pub(super) fn reached(&self) -> Option<Reached> {
+        self.reached
+    }
+
+    /// The source's end, if it has answered recently.
+    pub(super) fn recent_end(&self, now: Now) -> Option<Offset> {
+        self.source_end.filter(|_| self.asked_ms.is_some_and(|asked| now.steady_ms - asked <= RECENT_MS))
+    }
+
+    /// For how long the answers have named the same end.
+    pub(super) fn quiet_ms(&self, now: Now) -> Option<i64> {
+        self.recent_end(now)?;
+        Some((self.asked_ms? - self.same_since_ms?).max(0))
+    }
+
+    /// The source had this end at some time between `asked` and `now`. A lower one than before is ignored.
+    pub(super) fn on_end(&mut self, end: Offset, asked: Now, now: Now) {
+        if self.source_end.is_some_and(|known| known > end) {
+            return;
+        }
+        if self.source_end != Some(end) || self.same_since_ms.is_none() {
+            self.same_since_ms = Some(now.steady_ms);
+        }
+        (self.source_end, self.asked_ms) = (Some(end), Some(asked.steady_ms));
+
+        self.ahead.pop_if(|last| last.offset == end);
+        if self.ahead.len() == AHEAD_MAX {
+            self.ahead = self.ahead.iter().copied().step_by(2).collect();
+        }
+        self.ahead.push(Reached { offset: end, at_ms: asked.wall_ms });
+    }
+
+    /// The source ends here, even if it has named a higher end before.
+    pub(super) fn on_certain_end(&mut self, end: Offset) {
+        if self.source_end != Some(end) {
+            (self.source_end, self.same_since_ms, self.asked_ms) = (Some(end), None, None);
+            self.ahead.retain(|named| named.offset <= end);
+        }
+    }
+
+    pub(super) fn on_silence(&mut self) {
+        self.asked_ms = None;
+    }
+
+    /// The first records enter an empty log.
+    pub(super) fn begin(&mut self, beginning: Reached) {
+        self.reached = Some(beginning);
+    }
+
+    /// All records below `offset` are committed here. A gap may lie between `high_watermark` and `offset`.
+    pub(super) fn on_committed(&mut self, offset: Offset, high_watermark: Offset) {
+        let count = self.ahead.partition_point(|named| named.offset <= offset);
+        if let Some(last) = self.ahead.drain(..count).next_back() {
+            self.reached = Some(Reached { offset: last.offset.min(high_watermark), ..last });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_that_is_far_behind_keeps_few_ends_and_the_oldest_among_them() {
+        let mut lag = Lag::default();
+        for end in 1..=10_000 {
+            let now = Now { steady_ms: end, wall_ms: end };
+            lag.on_end(end * 10, now, now);
+            assert!(lag.ahead.len() <= AHEAD_MAX);
+        }
+        lag.on_committed(9, 9);
+        assert_eq!(lag.reached(), None);
+        lag.on_committed(15, 15);
+        assert_eq!(lag.reached(), Some(Reached { offset: 10, at_ms: 1 }));
+        lag.on_committed(100_000, 100_000);
+        assert_eq!(lag.reached(), Some(Reached { offset: 100_000, at_ms: 10_000 }));
+    }
+}

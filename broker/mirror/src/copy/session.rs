@@ -1,0 +1,265 @@
+//! The requests of one connection to the source, and the answer for each partition.
+//!
+//! Fetch uses a session (KIP-227), so an idle partition is in neither the request nor the answer. The source moves a partition with
+//! records to the end of its session. If it grants no session, the requests do the same.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{
+    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName,
+};
+use kafka_protocol::protocol::StrBytes;
+use milena_protocol::types::NO_LEADER_EPOCH;
+use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
+use uuid::Uuid;
+
+use super::{Answer, Ask};
+
+/// The first version of Fetch with `last_fetched_epoch`, and the last one with topic names.
+const LAST_EPOCH_VERSION: i16 = 12;
+/// Room for a batch of Kafka's default `max.message.bytes`.
+const PARTITION_BYTES_MIN: i32 = (1 << 20) + 4096;
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+/// The question of one partition.
+#[derive(Debug, Clone)]
+pub struct Wanted {
+    /// Its name in both clusters.
+    pub name: TopicPartition,
+    /// What it asks.
+    pub ask: Ask,
+}
+
+/// The limits of one Fetch.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// The highest version that both sides speak.
+    pub version: i16,
+    /// How long the source may wait for records.
+    pub wait_ms: i32,
+    /// Maximum size of all records.
+    pub bytes: i32,
+}
+
+/// A topic as a version of Fetch names it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    Id(Uuid),
+    Name(Arc<str>),
+}
+
+/// What the source's session has of a partition.
+#[derive(Debug, Default)]
+struct Entry {
+    /// The leader epoch, the offset and the last fetched epoch.
+    sent: Option<(LeaderEpoch, Offset, LeaderEpoch)>,
+    /// The log start and the high watermark of its last row.
+    told: Option<(Offset, Offset)>,
+    /// The last round that wanted it, and its place among the questions of that round.
+    wanted: (u64, usize),
+    /// The last round in which it had records.
+    served_in: u64,
+}
+
+/// A fetch session.
+#[derive(Debug, Default)]
+pub struct Session {
+    id: i32,
+    /// 0 opens a session, and -1 wants none.
+    epoch: i32,
+    by_id: bool,
+    round: u64,
+    entries: BTreeMap<(Topic, i32), Entry>,
+}
+
+impl Session {
+    /// For one request outside of any session.
+    pub fn none() -> Self {
+        Self { epoch: -1, ..Self::default() }
+    }
+
+    /// Makes the next request name all partitions, and replace the session.
+    pub fn reset(&mut self) {
+        self.epoch = self.epoch.min(0);
+        for entry in self.entries.values_mut() {
+            (entry.sent, entry.told) = (None, None);
+        }
+    }
+
+    /// The next Fetch and its version. Call [`Session::answers`] or [`Session::reset`] before the next one.
+    pub fn request(&mut self, wanted: &[Wanted], limits: Limits) -> (FetchRequest, i16) {
+        let by_id = limits.version > LAST_EPOCH_VERSION && wanted.iter().all(|it| !it.ask.route.topic_id.is_nil());
+        let version = if by_id { limits.version } else { limits.version.min(LAST_EPOCH_VERSION) };
+        if by_id != self.by_id {
+            self.by_id = by_id;
+            self.reset();
+        }
+        self.round += 1;
+
+        // The partitions that are behind share the answer, so that each of them soon gets its turn.
+        let behind = wanted.iter().filter(|it| it.ask.fetch.is_some_and(|fetch| fetch.is_behind)).count();
+        let share = (limits.bytes / behind.max(1) as i32).max(PARTITION_BYTES_MIN);
+        let mut changed = Vec::new();
+        for (place, Wanted { name, ask }) in wanted.iter().enumerate() {
+            let Some(fetch) = ask.fetch else { continue };
+            let topic = if by_id { Topic::Id(ask.route.topic_id) } else { Topic::Name(Arc::clone(&name.topic)) };
+            let entry = self.entries.entry((topic.clone(), name.partition)).or_default();
+            entry.wanted = (self.round, place);
+            let last_epoch = if version >= LAST_EPOCH_VERSION { fetch.last_fetched_epoch } else { NO_LEADER_EPOCH };
+            let sent = Some((ask.route.leader_epoch, fetch.offset, last_epoch));
+            let before = std::mem::replace(&mut entry.sent, sent);
+            if before != sent {
+                let is_busy = fetch.is_behind || (before.is_some() && !fetch.compares);
+                let partition = FetchPartition::default()
+                    .with_partition(name.partition)
+                    .with_current_leader_epoch(ask.route.leader_epoch)
+                    .with_fetch_offset(fetch.offset)
+                    .with_last_fetched_epoch(last_epoch)
+                    .with_partition_max_bytes(if is_busy { share } else { PARTITION_BYTES_MIN });
+                changed.push((entry.served_in, topic, partition));
+            }
+        }
+        changed.sort_by_key(|(served_in, ..)| *served_in);
+
+        let mut forgotten = Vec::new();
+        self.entries.retain(|key, entry| {
+            if entry.wanted.0 != self.round && entry.sent.is_some() {
+                forgotten.push(key.clone());
+            }
+            entry.wanted.0 == self.round
+        });
+
+        let topics = changed.chunk_by(|one, next| one.1 == next.1).map(|rows| {
+            let (name, id) = rows[0].1.fields();
+            let partitions = rows.iter().map(|(.., partition)| partition.clone()).collect();
+            FetchTopic::default().with_topic(name).with_topic_id(id).with_partitions(partitions)
+        });
+        let forgotten = forgotten.chunk_by(|one, next| one.0 == next.0).map(|rows| {
+            let (name, id) = rows[0].0.fields();
+            let partitions = rows.iter().map(|(_, index)| *index).collect();
+            ForgottenTopic::default().with_topic(name).with_topic_id(id).with_partitions(partitions)
+        });
+        let request = FetchRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_max_wait_ms(limits.wait_ms)
+            .with_min_bytes(1)
+            .with_max_bytes(limits.bytes)
+            .with_session_id(self.id)
+            .with_session_epoch(self.epoch)
+            .with_topics(topics.collect())
+            .with_forgotten_topics_data(forgotten.collect());
+        (request, version)
+    }
+
+    /// The answer for each of the `count` questions of the last request. `None` where the source has said nothing.
+    pub fn answers(&mut self, count: usize, response: FetchResponse) -> Vec<Option<Answer>> {
+        if response.error_code != 0 {
+            // The source evicts sessions. Only the refusal of a full request concerns the partitions.
+            let refusal = (self.epoch <= 0).then_some(Answer::Refused(response.error_code));
+            self.reset();
+            return vec![refusal; count];
+        }
+        let rows = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let has_records = rows.filter_map(|row| row.records.as_ref()).any(|records| !records.is_empty());
+        let is_idle = !has_records && response.throttle_time_ms <= 0;
+        // A quota empties the answer, and so does a session that has ended.
+        let omits_only_the_unchanged =
+            response.session_id != 0 && (response.throttle_time_ms <= 0 || !response.responses.is_empty());
+
+        let mut answers = vec![None; count];
+        for topic in response.responses {
+            let key = if self.by_id { Topic::Id(topic.topic_id) } else { Topic::Name(topic.topic.0.as_str().into()) };
+            for row in topic.partitions {
+                let Some(entry) = self.entries.get_mut(&(key.clone(), row.partition_index)) else { continue };
+                let (start, end, records) = (row.log_start_offset, row.high_watermark, row.records.unwrap_or_default());
+                entry.told = (row.error_code == 0).then_some((start, end));
+                if !records.is_empty() {
+                    entry.served_in = self.round;
+                }
+                answers[entry.wanted.1] = Some(if row.error_code != 0 {
+                    Answer::Refused(row.error_code)
+                } else if row.diverging_epoch.end_offset >= 0 {
+                    Answer::Diverging(row.diverging_epoch.end_offset)
+                } else {
+                    Answer::Records { records, start, end, is_idle }
+                });
+            }
+        }
+        for entry in self.entries.values() {
+            if let Some((start, end)) = entry.told.filter(|_| omits_only_the_unchanged) {
+                answers[entry.wanted.1].get_or_insert(Answer::Records { records: Bytes::new(), start, end, is_idle });
+            }
+        }
+
+        self.id = response.session_id;
+        if self.id == 0 {
+            self.reset();
+        } else {
+            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        }
+        answers
+    }
+}
+
+impl Wanted {
+    /// The two ListOffsets that ask for the log starts and the high watermarks.
+    pub fn bounds_requests(wanted: &[Self], version: i16) -> [ListOffsetsRequest; 2] {
+        [EARLIEST, LATEST].map(|timestamp| {
+            let partition = |it: &Self| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(it.name.partition)
+                    .with_current_leader_epoch(if version >= 4 { it.ask.route.leader_epoch } else { NO_LEADER_EPOCH })
+                    .with_timestamp(timestamp)
+            };
+            let topics = wanted.chunk_by(|one, next| one.name.topic == next.name.topic).map(|rows| {
+                let topic = ListOffsetsTopic::default().with_name(topic_name(&rows[0].name.topic));
+                topic.with_partitions(rows.iter().map(partition).collect())
+            });
+            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect())
+        })
+    }
+
+    /// The answer for each question, from the answers to those requests.
+    pub fn bounds(wanted: &[Self], starts: &ListOffsetsResponse, ends: &ListOffsetsResponse) -> Vec<Answer> {
+        let (starts, ends) = (offsets(starts), offsets(ends));
+        let answer = |it: &Self| {
+            let key = (&*it.name.topic, it.name.partition);
+            match starts.get(&key).copied().zip(ends.get(&key).copied()) {
+                Some((Ok(start), Ok(end))) => Answer::Bounds { start, end },
+                Some((Err(code), _) | (_, Err(code))) => Answer::Refused(code),
+                None => Answer::Broken("the source's answer to ListOffsets lacks the partition".to_owned()),
+            }
+        };
+        wanted.iter().map(answer).collect()
+    }
+}
+
+impl Topic {
+    fn fields(&self) -> (TopicName, Uuid) {
+        match self {
+            Self::Id(id) => (TopicName::default(), *id),
+            Self::Name(name) => (topic_name(name), Uuid::nil()),
+        }
+    }
+}
+
+fn topic_name(name: &str) -> TopicName {
+    TopicName(StrBytes::from_string(name.to_owned()))
+}
+
+/// The offset or the error code of each partition.
+fn offsets(response: &ListOffsetsResponse) -> BTreeMap<(&str, i32), Result<Offset, i16>> {
+    let mut offsets = BTreeMap::new();
+    for topic in &response.topics {
+        for row in &topic.partitions {
+            let offset = if row.error_code == 0 { Ok(row.offset) } else { Err(row.error_code) };
+            offsets.insert((topic.name.0.as_str(), row.partition_index), offset);
+        }
+    }
+    offsets
+}
