@@ -1,0 +1,230 @@
+//! Copies the records of the mirrored partitions that this broker leads. [`milena_mirror::copy`] decides.
+//!
+//! One task looks at all these partitions: regularly, after a change of the metadata, and when one of them asks for it. It never waits
+//! for the source, the controller or a disk. It owns the tasks that do, so they end with it.
+
+mod fetcher;
+mod leaders;
+mod led;
+mod reports;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_metadata::image::MetadataImage;
+use milena_metadata::mirror::{MirrorState, MirroredTopic};
+use milena_mirror::api::Progress;
+use milena_mirror::copy::{Need, Notice, Now, Terms};
+use milena_replica::replica::partition::Partition;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
+
+use super::{LOGGER, Link};
+use crate::node::Node;
+use fetcher::Fetchers;
+use led::Led;
+
+/// The shortest pause between two looks. Changes that arrive meanwhile share the next look, and their reports one request.
+const LOOK_MIN: Duration = Duration::from_millis(40);
+/// The longest one.
+const LOOK_MAX: Duration = Duration::from_millis(500);
+/// How often to ask for the Metadata of all topics. A former leader may go on answering fetches.
+const LEADERS_EVERY: Duration = Duration::from_secs(10);
+
+type ById = BTreeMap<(Uuid, i32), Arc<Led>>;
+
+/// The mirror's partitions that this broker leads.
+#[derive(Default)]
+pub(crate) struct Status {
+    led: Mutex<Arc<ById>>,
+    /// Asks for the next look.
+    look: Notify,
+}
+
+impl Status {
+    /// `None` unless this broker leads the partition.
+    pub(crate) fn progress(&self, node: &Node, topic_id: Uuid, index: i32) -> Option<Progress> {
+        let led = self.led.lock().get(&(topic_id, index)).cloned()?;
+        led.partition.leader_epoch()?;
+        let local = led.local();
+        Some(led.copy.lock().progress(local, now(node)))
+    }
+
+    fn all(&self) -> Arc<ById> {
+        Arc::clone(&self.led.lock())
+    }
+}
+
+/// The tasks that the looks have started.
+struct Tasks {
+    fetchers: Fetchers,
+    chores: JoinSet<()>,
+    // Each of these has at most one task.
+    reporting: JoinSet<()>,
+    asking_any: JoinSet<()>,
+    asking_all: JoinSet<()>,
+    asking_who_wrote: JoinSet<()>,
+    /// When the last request for the Metadata of all topics began.
+    listed_at: Instant,
+}
+
+/// Runs until it is aborted.
+pub(crate) async fn run(link: Arc<Link>) {
+    let mut changes = link.node.replicas.changes();
+    let mut tasks = Tasks {
+        fetchers: Fetchers::new(&link),
+        chores: JoinSet::new(),
+        reporting: JoinSet::new(),
+        asking_any: JoinSet::new(),
+        asking_all: JoinSet::new(),
+        asking_who_wrote: JoinSet::new(),
+        listed_at: Instant::now(),
+    };
+    let mut followed = None;
+    loop {
+        let (began, image) = (Instant::now(), link.node.image());
+        // A partition whose disk is slow follows the metadata later.
+        if followed != Some(image.offset) {
+            followed = follow(&link, &image).then_some(image.offset);
+        }
+        drop(image);
+        let pause = tasks.look(&link).or(followed.is_none().then_some(LOOK_MAX));
+
+        sleep_until(began + LOOK_MIN).await;
+        tokio::select! {
+            biased;
+            Ok(()) = changes.changed() => {}
+            () = link.copying.look.notified() => {}
+            () = sleep_until(began + pause.unwrap_or_default()), if pause.is_some() => {}
+        }
+    }
+}
+
+impl Tasks {
+    /// Starts what the partitions need. Returns the pause until the next look, or `None` if there is no partition.
+    fn look(&mut self, link: &Arc<Link>) -> Option<Duration> {
+        let (by_id, now) = (link.copying.all(), now(&link.node));
+        let all: Vec<_> = by_id.values().collect();
+        self.fetchers.assign(&all);
+
+        while self.chores.try_join_next().is_some() {}
+        for led in &all {
+            led.start_chore(link, &mut self.chores, now);
+        }
+        if is_free(&mut self.reporting) {
+            reports::start(link, &all, &mut self.reporting, now);
+        }
+        self.ask_for_leaders(link, &all, now);
+        if is_free(&mut self.asking_who_wrote) && all.iter().any(|led| led.copy.lock().asks_who_wrote(now)) {
+            self.asking_who_wrote.spawn(Box::pin(leaders::ask_who_wrote(Arc::clone(link))));
+        }
+        warn(link, &all, now);
+
+        let is_ending = all.iter().any(|led| led.copy.lock().is_ending());
+        (!all.is_empty()).then_some(if is_ending { LOOK_MIN } else { LOOK_MAX })
+    }
+
+    fn ask_for_leaders(&mut self, link: &Arc<Link>, all: &[&Arc<Led>], now: Now) {
+        let is_due = self.listed_at.elapsed() >= LEADERS_EVERY;
+        let (mut of_any, mut of_all) = (Vec::new(), Vec::new());
+        for led in all {
+            match led.copy.lock().need(now) {
+                Some(Need::AllBrokers) => of_all.push(Arc::clone(led)),
+                Some(need) if is_due || need == Need::AnyBroker => of_any.push(Arc::clone(led)),
+                _ => {}
+            }
+        }
+        if is_free(&mut self.asking_any) && !of_any.is_empty() {
+            self.asking_any.spawn(Box::pin(leaders::ask_any(Arc::clone(link), of_any)));
+            if is_due {
+                self.listed_at = Instant::now();
+            }
+        }
+        if is_free(&mut self.asking_all) && !of_all.is_empty() {
+            self.asking_all.spawn(Box::pin(leaders::ask_all(Arc::clone(link), of_all)));
+        }
+    }
+}
+
+fn now(node: &Node) -> Now {
+    Now { steady_ms: node.clock.monotonic().as_millis() as i64, wall_ms: node.now() }
+}
+
+/// Whether a set for one task has none.
+fn is_free(task: &mut JoinSet<()>) -> bool {
+    _ = task.try_join_next();
+    task.is_empty()
+}
+
+/// Takes the partitions and their terms from `image`. Returns false if a partition does not act on that image.
+fn follow(link: &Link, image: &MetadataImage) -> bool {
+    let (before, mut after, mut is_settled) = (link.copying.all(), BTreeMap::new(), true);
+    for (topic_id, mirrored) in image.mirrors.topics_of(&link.name) {
+        let hosted = link.node.replicas.of_topic(topic_id).unwrap_or_default();
+        let Some(topic) = image.topics.by_id(topic_id) else { continue };
+        for (index, registration) in topic.partitions.iter().filter(|(_, it)| it.leader == link.node.id) {
+            let Some(partition) = hosted.get(index) else {
+                is_settled = false;
+                continue;
+            };
+            let Some(terms) = terms(image, mirrored, partition, registration.leader_epoch) else { continue };
+            let known = before.get(&(topic_id, *index)).filter(|led| Arc::ptr_eq(&led.partition, partition));
+            // Every call to the log names the epoch of these terms, so a partition in another epoch refuses it.
+            is_settled &= partition.leader_epoch() == Some(terms.leader_epoch);
+            let led = match known {
+                Some(led) => Arc::clone(led),
+                None if partition.leader_epoch().is_some() => Arc::new(Led::new(Arc::clone(partition), terms)),
+                None => continue,
+            };
+            led.copy.lock().on_terms(terms);
+            after.insert((topic_id, *index), led);
+        }
+    }
+    *link.copying.led.lock() = Arc::new(after);
+    is_settled
+}
+
+/// `None` for a partition that was added after the stop.
+fn terms(image: &MetadataImage, topic: &MirroredTopic, partition: &Partition, leader_epoch: i32) -> Option<Terms> {
+    let (stored, config) =
+        (image.mirrors.partition(partition.topic_id, partition.topic_partition.partition), partition.config());
+    if topic.state == MirrorState::Stopped && stored.stop_offset.is_none() {
+        return None;
+    }
+    Some(Terms {
+        leader_epoch,
+        state: topic.state,
+        source_topic_id: topic.source_topic_id,
+        stored,
+        delete_retention_ms: config.cleanup_policy.compact.then_some(config.delete_retention_ms),
+    })
+}
+
+/// Logs one line for all partitions with the same news.
+fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
+    let mut notices = BTreeMap::new();
+    for led in all {
+        let local = led.local();
+        if let Some(notice) = led.copy.lock().notice(local, now) {
+            notices.entry(notice).or_insert((&led.partition.topic_partition, 0_usize)).1 += 1;
+        }
+    }
+    for (notice, (first, count)) in notices {
+        let mirror = &link.name;
+        let which = if count == 1 { first.to_string() } else { format!("{first} and {} more", count - 1) };
+        match notice {
+            Notice::FallsBehind => tracing::warn!(
+                target: LOGGER,
+                "Mirror {mirror} is more than half of delete.retention.ms behind in {which}. After all of it, a gap fails the topic"
+            ),
+            Notice::LateRecords => tracing::warn!(
+                target: LOGGER,
+                "Mirror {mirror} has stopped, but the source has later records in {which}. They are not copied"
+            ),
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! The connections to the source's leaders. Each asks for its partitions, and hands the answers to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
+use milena_mirror::copy::{Answer, Limits, Session, Wanted};
+use milena_replica::process_memory::memory_of_this_process;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use super::led::Led;
+use super::now;
+use crate::mirroring::source::{SourceConnection, SourceError};
+use crate::mirroring::{LOGGER, Link};
+
+/// The sizes of an answer. The largest carries 100 MB/s over a round trip of 50 ms, with time left for the append.
+const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const ANSWER_BYTES_MIN: u64 = 16 << 10;
+/// One round of answers of all fetchers takes at most this part of the process's memory. The appends copy it once.
+const MEMORY_PART: u64 = 32;
+/// How many answers' worth of records may wait for slow appends.
+const ANSWERS_WAITING_MAX: usize = 4;
+/// How long the source may hold a Fetch without records.
+const WAIT_MS: i32 = 500;
+/// The same while a partition is about to ask something else.
+const SHORT_WAIT_MS: i32 = 50;
+/// How long the next Fetch waits for the appends. It leaves out the partitions that take longer.
+const APPEND_WAIT: Duration = Duration::from_millis(100);
+/// The shortest round with few records, and what each partition adds to it. Both sides look at every partition in each round.
+const ROUND_MIN: Duration = Duration::from_millis(5);
+const ROUND_PER_PARTITION: Duration = Duration::from_micros(10);
+/// Maximum pause for a quota of the source.
+const THROTTLE_MAX_MS: i32 = 60_000;
+
+type Partitions = Arc<[Arc<Led>]>;
+
+/// The fetchers of one mirror. They end with this value.
+pub(super) struct Fetchers {
+    shared: Arc<Shared>,
+    /// By the source's broker and the number of the connection. A fetcher ends when its sender is dropped.
+    running: BTreeMap<(i32, u8), watch::Sender<Partitions>>,
+    tasks: JoinSet<()>,
+}
+
+struct Shared {
+    link: Arc<Link>,
+    memory_bytes: u64,
+    count: AtomicUsize,
+    /// When the bytes so far are paid for, at `mirror.replication.throttled.rate`.
+    paid_at: Mutex<Instant>,
+}
+
+struct Fetcher {
+    shared: Arc<Shared>,
+    broker: i32,
+    connection: Option<SourceConnection>,
+    session: Session,
+    /// Appends and comparisons. Each returns the size of its records.
+    tasks: JoinSet<usize>,
+    waiting_bytes: usize,
+    has_warned: bool,
+}
+
+/// The questions of one request.
+#[derive(Default)]
+struct Questions<'a> {
+    partitions: Vec<&'a Arc<Led>>,
+    wanted: Vec<Wanted>,
+}
+
+impl Fetchers {
+    pub(super) fn new(link: &Arc<Link>) -> Self {
+        let shared = Shared {
+            link: Arc::clone(link),
+            memory_bytes: memory_of_this_process() / MEMORY_PART,
+            count: AtomicUsize::new(0),
+            paid_at: Mutex::new(Instant::now()),
+        };
+        Self { shared: Arc::new(shared), running: BTreeMap::new(), tasks: JoinSet::new() }
+    }
+
+    /// Gives each partition to a fetcher of its leader at the source.
+    pub(super) fn assign(&mut self, all: &[&Arc<Led>]) {
+        let connections = u128::from(self.shared.link.settings.fetchers.max(1));
+        let mut wanted: BTreeMap<(i32, u8), Vec<Arc<Led>>> = BTreeMap::new();
+        for led in all {
+            let Some(broker) = led.copy.lock().source_leader() else { continue };
+            let (topic, index) = (led.partition.topic_id.as_u128(), led.partition.topic_partition.partition);
+            let connection = (topic.wrapping_add(index as u128) % connections) as u8;
+            wanted.entry((broker, connection)).or_default().push(Arc::clone(led));
+        }
+
+        while self.tasks.try_join_next().is_some() {}
+        self.running.retain(|key, _| wanted.contains_key(key));
+        self.shared.count.store(wanted.len(), Ordering::Relaxed);
+        for (key, partitions) in wanted {
+            if let Some(running) = self.running.get(&key) {
+                running.send_replace(partitions.into());
+                continue;
+            }
+            let (sender, receiver) = watch::channel(Partitions::from(partitions));
+            let fetcher = Fetcher {
+                shared: Arc::clone(&self.shared),
+                broker: key.0,
+                connection: None,
+                session: Session::default(),
+                tasks: JoinSet::new(),
+                waiting_bytes: 0,
+                has_warned: false,
+            };
+            self.tasks.spawn(Box::pin(fetcher.run(receiver)));
+            self.running.insert(key, sender);
+        }
+    }
+}
+
+impl Shared {
+    /// With a throttle, all fetchers together get the bytes of one second.
+    fn answer_bytes(&self) -> usize {
+        let all = self.link.settings.throttled_rate.unwrap_or(u64::MAX).min(self.memory_bytes);
+        (all / self.count.load(Ordering::Relaxed).max(1) as u64).clamp(ANSWER_BYTES_MIN, ANSWER_BYTES_MAX) as usize
+    }
+
+    /// When the throttle allows the next Fetch, after one that began at `began` and brought `bytes`.
+    fn pay(&self, bytes: usize, began: Instant) -> Instant {
+        let Some(rate) = self.link.settings.throttled_rate.filter(|_| bytes > 0) else { return began };
+        let mut paid_at = self.paid_at.lock();
+        *paid_at = (*paid_at).max(began) + Duration::from_micros(bytes as u64 * 1_000_000 / rate.max(1));
+        *paid_at
+    }
+}
+
+impl Fetcher {
+    async fn run(mut self, assigned: watch::Receiver<Partitions>) {
+        while assigned.has_changed().is_ok() {
+            let partitions = Arc::clone(&assigned.borrow());
+            Box::pin(self.round(&partitions)).await;
+        }
+        while self.tasks.join_next().await.is_some() {}
+    }
+
+    /// Asks all questions once, and waits until the next round may begin.
+    async fn round(&mut self, partitions: &[Arc<Led>]) {
+        let (began, at) = (Instant::now(), now(&self.shared.link.node));
+        let (mut bounds, mut probes, mut fetches) = (Questions::default(), Questions::default(), Questions::default());
+        let mut wait_ms = WAIT_MS;
+        for led in partitions {
+            if led.is_taking() {
+                wait_ms = SHORT_WAIT_MS;
+                continue;
+            }
+            let local = led.local();
+            let mut copy = led.copy.lock();
+            if copy.is_ending() {
+                wait_ms = SHORT_WAIT_MS;
+            }
+            let Some(ask) = copy.ask(local, at).filter(|ask| ask.route.leader == self.broker) else { continue };
+            let questions = match ask.fetch {
+                None => &mut bounds,
+                Some(fetch) if fetch.is_probe => &mut probes,
+                Some(_) => &mut fetches,
+            };
+            questions.partitions.push(led);
+            questions.wanted.push(Wanted { name: led.partition.topic_partition.clone(), ask });
+        }
+
+        let mut next = began + ROUND_PER_PARTITION * partitions.len() as u32;
+        if !bounds.wanted.is_empty() {
+            wait_ms = 0;
+        }
+        if fetches.wanted.is_empty() {
+            next += Duration::from_millis(wait_ms as u64 / 2);
+        }
+        while let Some(finished) = self.tasks.try_join_next() {
+            self.waiting_bytes -= finished.unwrap_or(0);
+        }
+        let slow = self.tasks.len();
+
+        match self.ask(&bounds, &probes, &fetches, wait_ms).await {
+            Ok(bytes) => {
+                if bytes >= self.shared.answer_bytes() / 16 {
+                    next = began;
+                } else {
+                    next += ROUND_MIN;
+                }
+                next = next.max(self.shared.pay(bytes, began));
+            }
+            Err(error) => self.on_broken(&error, [&bounds, &probes, &fetches]),
+        }
+        self.wait_for_appends(slow).await;
+        if next > Instant::now() {
+            sleep_until(next).await;
+        }
+    }
+
+    /// Returns the size of the records.
+    async fn ask(
+        &mut self,
+        bounds: &Questions<'_>,
+        probes: &Questions<'_>,
+        fetches: &Questions<'_>,
+        wait_ms: i32,
+    ) -> Result<usize, SourceError> {
+        let mut bytes = 0;
+        if !bounds.wanted.is_empty() {
+            Box::pin(self.ask_bounds(bounds)).await?;
+        }
+        if !probes.wanted.is_empty() {
+            bytes += Box::pin(self.fetch(probes, Some(Session::none()), SHORT_WAIT_MS)).await?;
+        }
+        if !fetches.wanted.is_empty() {
+            bytes += Box::pin(self.fetch(fetches, None, wait_ms)).await?;
+        }
+        Ok(bytes)
+    }
+
+    async fn ask_bounds(&mut self, questions: &Questions<'_>) -> Result<(), SourceError> {
+        let mut connection = self.connect().await?;
+        let version = connection.version::<ListOffsetsRequest>()?;
+        let [starts, ends] = Wanted::bounds_requests(&questions.wanted, version);
+        let starts = Box::pin(connection.ask(&starts, version)).await?;
+        let ends = Box::pin(connection.ask(&ends, version)).await?;
+        (self.connection, self.has_warned) = (Some(connection), false);
+
+        self.hand_over(questions, Wanted::bounds(&questions.wanted, &starts, &ends).into_iter().map(Some).collect());
+        throttle(ends.throttle_time_ms).await;
+        Ok(())
+    }
+
+    /// Fetches in the fetcher's session, unless `other` is given.
+    async fn fetch(
+        &mut self,
+        questions: &Questions<'_>,
+        mut other: Option<Session>,
+        wait_ms: i32,
+    ) -> Result<usize, SourceError> {
+        let mut connection = self.connect().await?;
+        let bytes = self.shared.answer_bytes() as i32;
+        let limits = Limits { version: connection.version::<FetchRequest>()?, wait_ms, bytes };
+        let session = other.as_mut().unwrap_or(&mut self.session);
+        let (request, version) = session.request(&questions.wanted, limits);
+        let response = Box::pin(connection.ask(&request, version)).await?;
+        let throttle_time_ms = response.throttle_time_ms;
+        let answers = session.answers(questions.wanted.len(), response);
+        (self.connection, self.has_warned) = (Some(connection), false);
+
+        let bytes = self.hand_over(questions, answers);
+        throttle(throttle_time_ms).await;
+        Ok(bytes)
+    }
+
+    async fn connect(&mut self) -> Result<SourceConnection, SourceError> {
+        match self.connection.take() {
+            Some(connection) => Ok(connection),
+            None => Box::pin(self.shared.link.source.connect(self.broker)).await,
+        }
+    }
+
+    /// Gives each partition its answer, and starts the work on its log. Returns the size of the records.
+    fn hand_over(&mut self, questions: &Questions<'_>, answers: Vec<Option<Answer>>) -> usize {
+        let link = &self.shared.link;
+        let (at, mut all_bytes, mut has_news) = (now(&link.node), 0, false);
+        for ((led, Wanted { ask, .. }), answer) in questions.partitions.iter().zip(&questions.wanted).zip(answers) {
+            let Some(answer) = answer else { continue };
+            let bytes = if let Answer::Records { records, .. } = &answer { records.len() } else { 0 };
+            has_news |= matches!(answer, Answer::Refused(_) | Answer::Diverging(_) | Answer::Broken(_));
+            all_bytes += bytes;
+            let Some(taking) = led.begin_taking() else { continue };
+
+            if bytes > 0 && ask.fetch.is_some_and(|fetch| fetch.compares) {
+                self.tasks.spawn(Box::pin(taking.compare(Arc::clone(link), *ask, answer).map(move |()| bytes)));
+                self.waiting_bytes += bytes;
+            } else if let Some((append, leader_epoch)) = led.decide(ask, answer, None, at) {
+                self.tasks.spawn(Box::pin(taking.append(Arc::clone(link), append, leader_epoch).map(move |()| bytes)));
+                self.waiting_bytes += bytes;
+            }
+        }
+        if has_news {
+            link.copying.look.notify_one();
+        }
+        all_bytes
+    }
+
+    fn on_broken(&mut self, error: &SourceError, all: [&Questions<'_>; 3]) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(target: LOGGER, "Mirror {} cannot fetch, and will try again: {error}", self.shared.link.name);
+        }
+        self.session.reset();
+        for questions in all {
+            self.hand_over(questions, vec![Some(Answer::Broken(error.to_string())); questions.wanted.len()]);
+        }
+    }
+
+    /// Waits a moment until no more than `slow` tasks are left, and for as long as the tasks have too many records.
+    async fn wait_for_appends(&mut self, slow: usize) {
+        let deadline = Instant::now() + APPEND_WAIT;
+        loop {
+            let is_full = self.waiting_bytes > ANSWERS_WAITING_MAX * self.shared.answer_bytes();
+            let finished = match self.tasks.try_join_next() {
+                Some(finished) => Some(finished),
+                None if is_full => self.tasks.join_next().await,
+                None if self.tasks.len() > slow => timeout_at(deadline, self.tasks.join_next()).await.ok().flatten(),
+                None => None,
+            };
+            let Some(finished) = finished else { break };
+            self.waiting_bytes -= finished.unwrap_or(0);
+        }
+    }
+}
+
+async fn throttle(time_ms: i32) {
+    if time_ms > 0 {
+        sleep(Duration::from_millis(time_ms.min(THROTTLE_MAX_MS) as u64)).await;
+    }
+}

@@ -1,0 +1,182 @@
+//! A mirrored partition that this broker leads, and the calls to its log. Each runs in a task of its own, because a disk may be slow.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use milena_mirror::api::Transaction;
+use milena_mirror::copy::{Answer, Append, Ask, Chore, Local, Now, PartitionCopy, Terms};
+use milena_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use milena_replica::mirroring::{follow_source_start, start_mirror_at};
+use milena_replica::replica::partition::Partition;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::now;
+use crate::mirroring::{LOGGER, Link};
+
+/// How long an append waits for the commit of the one before. After that, the next append shows what is wrong.
+const COMMIT_WAIT: Duration = Duration::from_secs(5);
+
+pub(super) struct Led {
+    pub(super) partition: Arc<Partition>,
+    pub(super) copy: Mutex<PartitionCopy>,
+    /// Whether a task works on an answer. The partition asks nothing meanwhile.
+    is_taking: AtomicBool,
+    has_chore: AtomicBool,
+}
+
+/// Keeps a partition out of the fetches until it is dropped.
+pub(super) struct Taking(Arc<Led>);
+
+impl Drop for Taking {
+    fn drop(&mut self) {
+        self.0.is_taking.store(false, Ordering::Release);
+    }
+}
+
+impl Led {
+    pub(super) fn new(partition: Arc<Partition>, terms: Terms) -> Self {
+        let copy = Mutex::new(PartitionCopy::new(terms, local(&partition)));
+        Self { partition, copy, is_taking: AtomicBool::new(false), has_chore: AtomicBool::new(false) }
+    }
+
+    pub(super) fn local(&self) -> Local {
+        local(&self.partition)
+    }
+
+    pub(super) fn is_taking(&self) -> bool {
+        self.is_taking.load(Ordering::Acquire)
+    }
+
+    /// `None` if another task works on an answer. That happens when the partition moves to another fetcher.
+    pub(super) fn begin_taking(self: &Arc<Self>) -> Option<Taking> {
+        (!self.is_taking.swap(true, Ordering::AcqRel)).then(|| Taking(Arc::clone(self)))
+    }
+
+    /// Starts the next work on the log, unless the last one is still under way.
+    pub(super) fn start_chore(self: &Arc<Self>, link: &Arc<Link>, tasks: &mut JoinSet<()>, at: Now) {
+        if self.has_chore.load(Ordering::Acquire) {
+            return;
+        }
+        let local = self.local();
+        let mut copy = self.copy.lock();
+        let (chore, lists, leader_epoch) = (copy.chore(local, at), copy.lists_transactions(local), copy.leader_epoch());
+        drop(copy);
+        if chore.is_none() && !lists {
+            return;
+        }
+
+        self.has_chore.store(true, Ordering::Release);
+        let (led, link) = (Arc::clone(self), Arc::clone(link));
+        tasks.spawn(Box::pin(async move {
+            if let Some(chore) = chore {
+                Box::pin(led.do_chore(&link, leader_epoch, chore)).await;
+            }
+            if lists {
+                let open = transactions(led.partition.open_transactions().await);
+                led.copy.lock().on_open_transactions(open);
+            }
+            led.has_chore.store(false, Ordering::Release);
+        }));
+    }
+
+    async fn do_chore(&self, link: &Link, leader_epoch: LeaderEpoch, chore: Chore) {
+        let prepared = match chore {
+            Chore::FollowStart(start) => {
+                if let Err(error) = follow_source_start(&link.node, &self.partition, leader_epoch, start).await {
+                    self.copy.lock().on_start_refused(&error.to_string());
+                }
+                return;
+            }
+            Chore::Close { filler: None } => Ok(()),
+            Chore::Close { filler: Some((at, batch)) } => {
+                self.partition.append_mirrored(leader_epoch, at, batch, link.node.now()).await.map(drop)
+            }
+            Chore::Force => {
+                let aborted = self.partition.abort_mirrored_transactions(leader_epoch, link.node.now()).await;
+                aborted.map(|aborted| self.on_aborted(link, &transactions(aborted)))
+            }
+        };
+        let outcome = match prepared {
+            Ok(()) => self.partition.end_mirror(leader_epoch).await.map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        self.copy.lock().on_closed(leader_epoch, outcome, now(&link.node));
+    }
+
+    fn on_aborted(&self, link: &Link, aborted: &[Transaction]) {
+        for Transaction { producer_id, producer_epoch, first_offset } in aborted {
+            tracing::warn!(
+                target: LOGGER,
+                "Mirror {} has aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}, from offset {first_offset} on",
+                link.name,
+                self.partition.topic_partition
+            );
+        }
+        self.copy.lock().on_aborted(aborted);
+    }
+
+    /// Takes an answer. Returns what must be appended, and in which leader epoch.
+    pub(super) fn decide(
+        &self,
+        ask: &Ask,
+        answer: Answer,
+        last_batch: Option<&[u8]>,
+        at: Now,
+    ) -> Option<(Append, LeaderEpoch)> {
+        let local = self.local();
+        let mut copy = self.copy.lock();
+        copy.on_answer(ask, answer, last_batch, local, at).map(|append| (append, copy.leader_epoch()))
+    }
+}
+
+impl Taking {
+    /// Compares the answer with our last batch.
+    pub(super) async fn compare(self, link: Arc<Link>, ask: Ask, answer: Answer) {
+        let (answer, last_batch) = match self.0.partition.last_batch().await {
+            Ok(last_batch) => (answer, last_batch),
+            Err(error) => (Answer::Broken(format!("this broker cannot read its last batch: {error}")), None),
+        };
+        self.0.decide(&ask, answer, last_batch.as_deref(), now(&link.node));
+    }
+
+    /// Appends, and waits until the append before is committed. So the copy goes no faster than its followers.
+    pub(super) async fn append(self, link: Arc<Link>, mut append: Append, leader_epoch: LeaderEpoch) {
+        let (partition, node, at) = (&self.0.partition, &link.node, append.at);
+        // The log stamps the batches. Their copy also frees the rest of the answer.
+        let records = BytesMut::from(&std::mem::take(&mut append.records)[..]);
+        let mut outcome = Ok(at);
+        if append.moves_log {
+            let moved = Box::pin(start_mirror_at(node, partition, leader_epoch, at, node.now())).await;
+            outcome = moved.map(|()| at).map_err(|error| error.to_string());
+        }
+        if outcome.is_ok() && !records.is_empty() {
+            let appended = partition.append_mirrored(leader_epoch, at, records, node.now()).await;
+            outcome = appended.map_err(|error| error.to_string());
+        }
+        let is_appended = outcome.is_ok();
+        self.0.copy.lock().on_appended(&append, outcome, now(node));
+
+        if is_appended && let Some(wait) = partition.until_committed(leader_epoch, at) {
+            _ = timeout(COMMIT_WAIT, wait.done()).await;
+        }
+    }
+}
+
+fn local(partition: &Partition) -> Local {
+    let (high_watermark, reader) = (partition.high_watermark(), partition.reader());
+    Local {
+        start: partition.log_start_offset(),
+        end: reader.log_end_offset(),
+        high_watermark,
+        has_open_transaction: reader.first_unstable_offset().is_some(),
+    }
+}
+
+fn transactions(open: Vec<(ProducerId, ProducerEpoch, Offset)>) -> Vec<Transaction> {
+    let named = |(producer_id, producer_epoch, first_offset)| Transaction { producer_id, producer_epoch, first_offset };
+    open.into_iter().map(named).collect()
+}
