@@ -24,6 +24,7 @@ mod java;
 mod kubernetes;
 mod load;
 mod logged_errors;
+mod mirroring;
 mod mixed;
 mod moving;
 mod planted;
@@ -198,6 +199,8 @@ enum Task {
     Kubernetes(kubernetes::Options),
     /// Milena adopts the directories of a real Apache Kafka, and releases them to it again.
     Moving(moving::Options),
+    /// Milena follows a running Apache Kafka or Milena with equal offsets, and takes over its clients.
+    Mirroring(mirroring::Options),
     /// Run the commands of the pages in `docs/guides`, and compare what they print with the pages.
     Guides {
         /// Only the pages with this in their names. The page `kubernetes` runs only with exactly that name.
@@ -302,6 +305,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Zookeeper { only } => zookeeper::run(&tools, only.as_deref()),
         Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),
+        Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
         Task::Guides { only } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
         Task::Guides { only } => Ok(guides::run(&tools, only.as_deref())),
         Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),

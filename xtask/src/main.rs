@@ -183,6 +183,15 @@ enum Task {
         #[arg(long)]
         planted: bool,
     },
+    /// Mirrors Apache Kafka 2.8 to 4.4 and Milena, and moves their clients; installs these Kafkas and franz-go first.
+    Mirroring {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+        /// Checks that the cases notice the planted bugs of a mirror.
+        #[arg(long)]
+        planted: bool,
+    },
     /// Three nodes with round trips and syncs of 300 ms keep their controller, and survive a kill.
     Distant {
         /// How long they must keep it.
@@ -237,6 +246,7 @@ fn main() -> ExitCode {
         Task::ClusterFaults { groups, tiered, minutes, seed } => parts::cluster_faults(groups, tiered, minutes, seed),
         Task::Upgrade { from } => parts::upgrade(&from),
         Task::Moving { only, planted } => parts::moving(only.as_deref(), planted),
+        Task::Mirroring { only, planted } => parts::mirroring(only.as_deref(), planted),
         Task::Soak { minutes } => parts::soak(minutes),
         Task::Distant { seconds } => parts::distant(seconds),
         Task::Crash { groups, rounds, seed } => parts::crash(groups, rounds, seed),

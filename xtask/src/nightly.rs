@@ -22,8 +22,9 @@ use crate::{
 };
 
 /// Longer runs of the gate's samples, with new seeds: arguments of `compat`. The longest come first.
-const CLUSTERS: [&str; 16] = [
+const CLUSTERS: [&str; 18] = [
     "moving --all",
+    "mirroring --all",
     "kubernetes --all",
     "cluster-faults --rounds 4",
     "cluster-faults --tiered --rounds 4",
@@ -34,6 +35,7 @@ const CLUSTERS: [&str; 16] = [
     "run --three-nodes",
     "cluster-faults --groups --rounds 4",
     "moving --planted",
+    "mirroring --planted",
     "zookeeper",
     "soak --minutes 3",
     "distant --seconds 30",
@@ -111,6 +113,7 @@ fn other_builds() -> Outcome<Vec<Job>> {
 fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     Tools::at_default().install_older_kafkas()?;
     Tools::at_default().install_emulators()?;
+    Tools::at_default().install_franz_go()?;
     let (compat, broker) = (built.program("compat")?, built.program("milena")?);
     let jobs = |list: &[&str]| -> Vec<Job> {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()

@@ -150,6 +150,16 @@ pub(crate) fn moving(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
     compat_alone(&arguments)
 }
 
+/// All cases of mirrors, or some of them.
+pub(crate) fn mirroring(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
+    let tools = Tools::install()?;
+    tools.install_older_kafkas()?;
+    tools.install_franz_go()?;
+    let mut arguments = vec!["mirroring", if is_planted { "--planted" } else { "--all" }];
+    arguments.extend(option("--only", only));
+    compat_alone(&arguments)
+}
+
 /// Three nodes with slow networks and disks.
 pub(crate) fn distant(seconds: u64) -> Outcome<bool> {
     compat_alone(&["distant", "--seconds", &seconds.to_string()])

@@ -16,13 +16,14 @@ use crate::{
 
 /// The samples of the tests with real processes: names, and arguments of `compat`. The longest of a list come first.
 /// Their seeds are fixed; `--all` draws new ones.
-const CLUSTERS: [(&str, &str); 12] = [
+const CLUSTERS: [(&str, &str); 13] = [
     ("three nodes that break", "cluster-faults --seed 1 --rounds 4 --faults 1"),
     ("compacted and tiered topics on nodes that break", "cluster-faults --tables --tiered --seed 1 --faults 1"),
     ("guides", "guides"),
     ("tiered storage with an S3 server", "tiering --seed 1"),
     ("an upgrade of the Helm chart under load", "kubernetes"),
     ("from Apache Kafka and back", "moving"),
+    ("a mirror of Apache Kafka, and its cut-over", "mirroring"),
     ("meetings in ZooKeeper", "zookeeper --only id-twice,file-with-replicas,killed-while-forming,secured,local-roster"),
     ("copiers while the internal topics move", "copiers --seed 1 --reassignments 4"),
     ("two waves of the soak", "soak"),

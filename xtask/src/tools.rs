@@ -148,7 +148,7 @@ impl Tools {
         Ok(tools)
     }
 
-    /// Installs the Kafkas that only `cargo xtask moving` needs.
+    /// Installs the Kafkas that only `cargo xtask moving` and `mirroring` need.
     pub(crate) fn install_older_kafkas(&self) -> Outcome {
         for version in OLDER_KAFKAS_4 {
             self.install_kafka(version)?;
@@ -278,6 +278,12 @@ impl Tools {
         let mut install = self.go_install(&bin)?;
         say(&format!("Go: Telegraf into {} (some minutes)", bin.display()));
         download(install.args(["-tags", TELEGRAF_TAGS, TELEGRAF]))
+    }
+
+    /// Builds `compat-tests/go`, which only `cargo xtask mirroring` needs. Go's cache makes a second build short.
+    pub(crate) fn install_franz_go(&self) -> Outcome {
+        let mut install = self.go_install(&self.dir.join("franz-go"))?;
+        download(install.arg(".").current_dir(workspace().join("compat-tests/go")))
     }
 
     /// The command that builds a Go program into `bin`. The caller adds the module.

@@ -4,7 +4,7 @@ mod agreement;
 mod clients;
 mod figure;
 mod files;
-mod site;
+pub(crate) mod site;
 mod trips;
 
 use std::sync::Mutex;

@@ -61,7 +61,7 @@ pub(super) const KRAFT_AUTHORIZER: &str =
 
 /// Where Kafka keeps its metadata.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Quorum {
+pub(crate) enum Quorum {
     Fixed,
     Dynamic,
     /// The brokers' ids are generated.
@@ -70,26 +70,28 @@ pub(super) enum Quorum {
 
 /// The kind of a cluster.
 #[derive(Clone, Copy)]
-pub(super) struct Layout {
-    pub(super) release: Release,
-    pub(super) quorum: Quorum,
+pub(crate) struct Layout {
+    pub(crate) release: Release,
+    pub(crate) quorum: Quorum,
     /// `process.roles` of each node.
-    pub(super) roles: &'static [&'static str],
-    pub(super) settings: &'static str,
+    pub(crate) roles: &'static [&'static str],
+    pub(crate) settings: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Side {
+pub(crate) enum Side {
     Kafka,
     Milena,
 }
 
 /// The nodes are numbered from 1. Dropping the site kills them.
-pub(super) struct Site {
-    pub(super) tools: Tools,
+pub(crate) struct Site {
+    pub(crate) tools: Tools,
     pub(super) layout: Layout,
     /// The planted bug of each Milena, or nothing.
-    pub(super) bug: String,
+    pub(crate) bug: String,
+    /// The id of a cluster that Milena founds.
+    pub(crate) cluster_id: &'static str,
     members: Vec<Member>,
     _zookeeper: Option<ZooKeeper>,
 }
@@ -103,7 +105,7 @@ struct Member {
 }
 
 impl Site {
-    pub(super) fn create(tools: &Tools, layout: Layout) -> Outcome<Self> {
+    pub(crate) fn create(tools: &Tools, layout: Layout) -> Outcome<Self> {
         let address = || free_port().map(|port| format!("127.0.0.1:{port}"));
         let member = |_| {
             let node = Node::create_at(address()?, address()?, "")?;
@@ -114,7 +116,14 @@ impl Site {
         let port = free_port()?;
         let zookeeper = (layout.quorum == Quorum::ZooKeeper).then(|| ZooKeeper::start(tools, port)).transpose()?;
 
-        let site = Self { tools: tools.clone(), layout, bug: String::new(), members, _zookeeper: zookeeper };
+        let site = Self {
+            tools: tools.clone(),
+            layout,
+            bug: String::new(),
+            cluster_id: CLUSTER_ID,
+            members,
+            _zookeeper: zookeeper,
+        };
         for id in site.all() {
             let file = site.file(id, port)?.replace("(dir)", &site.node(id).path().to_string_lossy());
             fs::write(site.node(id).properties(), file)?;
@@ -166,13 +175,16 @@ impl Site {
         let Err(error) = outcome else { return Ok(()) };
 
         let kept = Path::new(SOURCES).join("target/moving").join(name);
-        for id in self.all() {
-            files::replace(&kept.join(id.to_string()), self.node(id).path())?;
-        }
+        self.keep(&kept)?;
         Err(format!("{error}\n    logs and data: {}", kept.canonicalize()?.display()).into())
     }
 
-    pub(super) fn all(&self) -> Vec<usize> {
+    /// Copies the logs and the data of all nodes into this folder.
+    pub(crate) fn keep(&self, folder: &Path) -> Outcome {
+        self.all().into_iter().try_for_each(|id| files::replace(&folder.join(id.to_string()), self.node(id).path()))
+    }
+
+    pub(crate) fn all(&self) -> Vec<usize> {
         (1..=self.members.len()).collect()
     }
 
@@ -180,11 +192,11 @@ impl Site {
         self.all().into_iter().filter(|id| self.layout.roles[id - 1].contains(role)).collect()
     }
 
-    pub(super) fn running_brokers(&self) -> Vec<usize> {
+    pub(crate) fn running_brokers(&self) -> Vec<usize> {
         self.with_role("broker").into_iter().filter(|id| self.members[id - 1].running.is_some()).collect()
     }
 
-    pub(super) fn node(&self, id: usize) -> &Node {
+    pub(crate) fn node(&self, id: usize) -> &Node {
         &self.members[id - 1].node
     }
 
@@ -198,12 +210,12 @@ impl Site {
     }
 
     /// The addresses of the running brokers.
-    pub(super) fn bootstrap(&self) -> String {
+    pub(crate) fn bootstrap(&self) -> String {
         self.running_brokers().into_iter().map(|id| self.node(id).bootstrap()).collect::<Vec<_>>().join(",")
     }
 
     /// The same for their listeners with SCRAM.
-    pub(super) fn bootstrap_with_scram(&self) -> String {
+    pub(crate) fn bootstrap_with_scram(&self) -> String {
         let brokers = self.running_brokers().into_iter().filter(|_| self.has_scram());
         brokers.map(|id| &*self.members[id - 1].with_scram).collect::<Vec<_>>().join(",")
     }
@@ -214,7 +226,7 @@ impl Site {
     }
 
     /// Formats the directories with Kafka's tool.
-    pub(super) fn format(&self) -> Outcome {
+    pub(crate) fn format(&self) -> Outcome {
         let directory_id = || kafka_text(Uuid::from_u128(rand::random()));
         let voters = self.voters(|id, address| format!("{id}@{address}:{}", directory_id()));
         let options: &[&str] = match self.layout.quorum {
@@ -231,14 +243,14 @@ impl Site {
     }
 
     /// Starts brokers, and does not wait for them.
-    pub(super) fn launch(&mut self, side: Side, ids: &[usize]) -> Outcome {
+    pub(crate) fn launch(&mut self, side: Side, ids: &[usize]) -> Outcome {
         let program = match side {
             Side::Kafka => Program::kafka(&self.tools, self.layout.release),
             Side::Milena => Program::milena(&self.tools),
         };
         for id in ids {
             let mut command = program.broker_of(self.node(*id));
-            command.envs((self.layout.quorum != Quorum::ZooKeeper).then_some(("CLUSTER_ID", CLUSTER_ID)));
+            command.envs((self.layout.quorum != Quorum::ZooKeeper).then_some(("CLUSTER_ID", self.cluster_id)));
             self.launch_command(side, *id, command)?;
         }
         Ok(())
@@ -252,13 +264,13 @@ impl Site {
     }
 
     /// Starts brokers, and waits until the cluster is [whole](Self::until_whole).
-    pub(super) fn start(&mut self, side: Side, ids: &[usize]) -> Outcome {
+    pub(crate) fn start(&mut self, side: Side, ids: &[usize]) -> Outcome {
         self.launch(side, ids)?;
         self.until_whole(&[])
     }
 
     /// Waits until each running broker knows these topics, and says that all replicas on running brokers are in sync.
-    pub(super) fn until_whole(&mut self, topics: &[&str]) -> Outcome {
+    pub(crate) fn until_whole(&mut self, topics: &[&str]) -> Outcome {
         let brokers = self.running_brokers();
         brokers.iter().try_for_each(|id| self.node_mut(*id).until_it_answers())?;
 
@@ -285,7 +297,7 @@ impl Site {
     }
 
     /// Stops the nodes cleanly: first the pure brokers together, and then the others.
-    pub(super) fn stop(&mut self, ids: &[usize]) -> Outcome {
+    pub(crate) fn stop(&mut self, ids: &[usize]) -> Outcome {
         let (first, last): (Vec<usize>, _) = ids.iter().partition(|id| self.layout.roles[*id - 1] == "broker");
         for ids in [first, last] {
             ids.iter().try_for_each(|id| self.node(*id).terminate())?;
@@ -322,7 +334,7 @@ impl Site {
     }
 
     /// `kill -9` for those of the nodes that run, at one moment.
-    pub(super) fn kill(&mut self, ids: &[usize]) -> Outcome {
+    pub(crate) fn kill(&mut self, ids: &[usize]) -> Outcome {
         let running: Vec<_> = ids.iter().filter_map(|id| Some((*id, self.members[id - 1].running.take()?))).collect();
         for (id, _) in &running {
             if !self.node_mut(*id).has_ended() {
@@ -366,13 +378,13 @@ impl Site {
     }
 
     /// Runs `milena storage` with these arguments of a release.
-    pub(super) fn release(&mut self, ids: &[usize], arguments: &str) -> Outcome {
+    pub(crate) fn release(&mut self, ids: &[usize], arguments: &str) -> Outcome {
         self.launch_storage(ids, arguments)?;
         ids.iter().try_for_each(|id| self.require_end(*id, 0, "Released"))
     }
 
     /// Runs `milena storage` beside whatever runs on the node. It must end with this code.
-    pub(super) fn beside(&self, id: usize, arguments: &str, code: i32) -> Outcome {
+    pub(crate) fn beside(&self, id: usize, arguments: &str, code: i32) -> Outcome {
         let output = self.storage(id, arguments).output()?;
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         require(output.status.code() == Some(code), &format!("{arguments} on node {id} ends with {code}: {said}"))

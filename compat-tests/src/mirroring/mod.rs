@@ -1,0 +1,128 @@
+//! `compat mirroring`: a Milena follows a running Apache Kafka or Milena, and takes over its clients.
+//!
+//! Each case has a source and a target of its own. It drives the mirror with `milena cluster-mirrors`, and compares the
+//! clusters with a client that shares no code with the mirror.
+
+mod applications;
+mod cut_over;
+mod failures;
+mod features;
+mod groups;
+mod pair;
+mod program;
+mod security;
+mod topics;
+
+use clap::Args;
+
+use crate::{
+    Outcome,
+    cluster::{Release, Tools},
+    moving::site::{Layout, Quorum, Side},
+    planted, side_by_side,
+    zookeeper::setup::require,
+};
+use pair::Pair;
+
+/// What the command line says.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// All cases, and not only the first. They need the Kafkas and the franz-go that `cargo xtask mirroring` installs.
+    #[arg(long)]
+    all: bool,
+    /// Only the cases with this in their names (commas between several).
+    #[arg(long)]
+    only: Option<String>,
+    /// Each planted bug of a mirror must make the first case fail.
+    #[arg(long, conflicts_with = "all")]
+    planted: bool,
+}
+
+/// The program and the nodes of the source, the nodes of the target, and the test.
+type Case = (Side, Layout, Layout, fn(&mut Pair) -> Outcome);
+
+const BOTH: &str = "broker,controller";
+const ONE: Layout = Layout { release: Release::V4_4_0, quorum: Quorum::Fixed, roles: &[BOTH], settings: "" };
+const THREE: Layout = Layout { roles: &[BOTH; 3], settings: "min.insync.replicas=2\n", ..ONE };
+const KAFKA_3_3: Layout = Layout { release: Release::V3_3_2, ..ONE };
+const KAFKA_2_8: Layout = Layout { release: Release::V2_8_2, quorum: Quorum::ZooKeeper, roles: &["broker"], ..ONE };
+const UNCLEAN: Layout = Layout {
+    roles: &["controller", "broker", "broker"],
+    settings: "unclean.leader.election.enable=true\nunclean.leader.election.interval.ms=1000\n",
+    ..ONE
+};
+/// Each partition has one replica, so the second broker can leave.
+const SHRINKING: Layout = Layout {
+    roles: &[BOTH, "broker"],
+    settings: "default.replication.factor=1\noffsets.topic.replication.factor=1\n",
+    ..ONE
+};
+const CLEANING: Layout = Layout { settings: "log.initial.task.delay.ms=0\nlog.cleaner.backoff.ms=200\n", ..ONE };
+const TIERED: Layout = Layout {
+    settings: "remote.log.storage.system.enable=true\n\
+        rsm.config.dir=(dir)/store\n\
+        remote.log.manager.task.interval.ms=200\n\
+        log.initial.task.delay.ms=0\n\
+        log.retention.check.interval.ms=200\n",
+    ..ONE
+};
+
+/// The gate runs the first one.
+const CASES: &[(&str, Case)] = &[
+    ("move-from-4.4", (Side::Kafka, ONE, ONE, cut_over::whole_move)),
+    ("move-from-3.3", (Side::Kafka, KAFKA_3_3, ONE, cut_over::whole_move)),
+    ("move-from-2.8", (Side::Kafka, KAFKA_2_8, ONE, cut_over::whole_move)),
+    ("move-from-milena", (Side::Milena, ONE, ONE, cut_over::whole_move)),
+    ("interrupted-stop", (Side::Kafka, THREE, THREE, cut_over::interrupted)),
+    ("force", (Side::Milena, ONE, ONE, cut_over::force)),
+    ("late-producer", (Side::Milena, ONE, ONE, cut_over::late_producer)),
+    ("way-back-planned", (Side::Milena, ONE, ONE, cut_over::planned_way_back)),
+    ("way-back-refused", (Side::Milena, ONE, ONE, cut_over::refused_way_back)),
+    ("many-topics", (Side::Milena, ONE, ONE, cut_over::many_topics)),
+    ("groups-under-kills", (Side::Kafka, THREE, THREE, applications::groups_under_kills)),
+    ("share-group", (Side::Kafka, ONE, ONE, applications::share_group)),
+    ("streams", (Side::Kafka, ONE, ONE, applications::streams)),
+    ("connect", (Side::Kafka, ONE, ONE, applications::connect)),
+    ("secured", (Side::Kafka, ONE, ONE, security::secured)),
+    ("created-again", (Side::Milena, ONE, ONE, failures::created_again)),
+    ("passed-by-log-start", (Side::Milena, ONE, ONE, failures::passed_by_log_start)),
+    ("unclean-election", (Side::Kafka, UNCLEAN, ONE, failures::unclean_election)),
+    ("lost-abort-marker", (Side::Milena, CLEANING, ONE, failures::lost_abort_marker)),
+    ("changed-record", (Side::Milena, ONE, ONE, failures::changed_record)),
+    ("old-formats", (Side::Kafka, KAFKA_2_8, ONE, features::old_formats)),
+    ("tiering", (Side::Milena, TIERED, TIERED, features::tiering)),
+    ("compaction", (Side::Milena, CLEANING, CLEANING, features::compaction)),
+    ("reassignment-and-roll", (Side::Milena, ONE, THREE, features::reassignment_and_roll)),
+    ("decommission", (Side::Milena, ONE, SHRINKING, features::decommission)),
+    ("quota", (Side::Kafka, ONE, ONE, features::quota)),
+    ("full-disk", (Side::Milena, ONE, ONE, features::full_disk)),
+    ("release", (Side::Milena, ONE, ONE, features::release)),
+];
+
+/// Each bug, and words of the failure that it must cause.
+const PLANTED: &[(&str, &str)] = &[
+    ("CopyOffsetEpochs", "copied offsets have the leader epoch -1"),
+    ("CopyOnlySetConfigs", "the source's default retention"),
+    ("MirrorTheFence", "the fence stays at the source"),
+];
+
+/// True if all chosen cases pass. They run one at a time: three Kafkas need a whole machine to start.
+pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
+    let only = options.only.as_deref();
+    if !options.planted {
+        let cases = if options.all || only.is_some() { CASES } else { &CASES[..1] };
+        return side_by_side::run_with(1, "mirroring", cases, only, |name, case| run_case(tools, name, case, ""));
+    }
+
+    let tools = Tools { milena: planted::binary(tools), ..tools.clone() };
+    side_by_side::run_with(1, "mirroring", PLANTED, only, |bug, words| {
+        let failure = run_case(&tools, bug, &CASES[0].1, bug).err().ok_or("the case passes")?.to_string();
+        require(failure.contains(words), &format!("a failure with \"{words}\", not: {failure}"))
+    })
+}
+
+fn run_case(tools: &Tools, name: &str, (side, source, target, test): &Case, bug: &str) -> Outcome {
+    let mut pair = Pair::create(tools, *side, *source, *target)?;
+    bug.clone_into(&mut pair.target.bug);
+    pair.attempt(name, test)
+}

@@ -1,0 +1,94 @@
+//! Programs that must end with a certain exit code, and must print no secret.
+
+use std::{
+    fs,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+use tempfile::NamedTempFile;
+
+use crate::{Outcome, cluster::Tools, moving::site::Site, testbed::nodes::until_within, zookeeper::setup::require};
+
+/// The password of every user.
+pub(super) const PASSWORD: &str = "pencil-4711";
+
+const PATIENCE: Duration = Duration::from_mins(5);
+/// Maximum lines of one output in the failure of a test.
+const SHOWN_MAX: usize = 30;
+
+/// A running program. Dropping it kills it.
+pub(super) struct Running {
+    command: String,
+    child: Child,
+    stdout: NamedTempFile,
+    stderr: NamedTempFile,
+}
+
+impl Running {
+    pub(super) fn start(command: &mut Command) -> Outcome<Self> {
+        let (stdout, stderr) = (NamedTempFile::new()?, NamedTempFile::new()?);
+        command.stdin(Stdio::null()).stdout(stdout.reopen()?).stderr(stderr.reopen()?);
+        let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
+        Ok(Self { command: format!("{command:?}"), child, stdout, stderr })
+    }
+
+    /// Starts `milena` with these words, for the cluster at this address.
+    pub(super) fn milena(tools: &Tools, bootstrap: &str, words: &str) -> Outcome<Self> {
+        Self::start(Command::new(&tools.milena).args(words.split(' ')).args(["--bootstrap-server", bootstrap]))
+    }
+
+    /// Waits for the exit code 0, and returns the standard output.
+    pub(super) fn succeeds(self) -> Outcome<String> {
+        self.ends_with(0).map(|(stdout, _)| stdout)
+    }
+
+    /// Waits for the exit code 1. The program must print these words.
+    pub(super) fn refuses(self, words: &str) -> Outcome {
+        let command = self.command.clone();
+        let (stdout, stderr) = self.ends_with(1)?;
+        let said = stdout + &stderr;
+        require(said.contains(words), &format!("{command} prints \"{words}\", not:\n{}", last_lines(said.lines())))
+    }
+
+    fn ends_with(mut self, code: i32) -> Outcome<(String, String)> {
+        let ended = until_within(PATIENCE, "its end", || Ok(self.child.try_wait()?.ok_or("it still runs")?));
+        let (stdout, stderr) = (fs::read_to_string(&self.stdout)?, fs::read_to_string(&self.stderr)?);
+        require_no_secret(&self.command, &stdout)?;
+        require_no_secret(&self.command, &stderr)?;
+
+        let actual = match ended {
+            Ok(status) if status.code() == Some(code) => return Ok((stdout, stderr)),
+            Ok(status) => status.to_string(),
+            Err(error) => error.to_string(),
+        };
+        let said = last_lines(stdout.lines().chain(stderr.lines()));
+        Err(format!("{} must exit with {code}: {actual}\n{said}", self.command).into())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Runs one of Milena's tools against a cluster, and returns its output.
+pub(super) fn tool(site: &Site, words: &str) -> Outcome<String> {
+    Running::milena(&site.tools, &site.bootstrap(), words)?.succeeds()
+}
+
+/// Fails if the text has the password or a private key.
+pub(super) fn require_no_secret(origin: &str, text: &str) -> Outcome {
+    match text.lines().find(|line| line.contains(PASSWORD) || line.contains("PRIVATE KEY-----")) {
+        Some(line) => Err(format!("{origin} shows a secret: {line}").into()),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn last_lines<'a>(lines: impl Iterator<Item = &'a str>) -> String {
+    let lines: Vec<_> = lines.collect();
+    lines[lines.len().saturating_sub(SHOWN_MAX)..].join("\n")
+}
