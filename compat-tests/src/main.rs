@@ -206,6 +206,9 @@ enum Task {
         /// Only the pages with this in their names. The page `kubernetes` runs only with exactly that name.
         #[arg(long)]
         only: Option<String>,
+        /// Also the move from a hosted Kafka, which takes long.
+        #[arg(long)]
+        all: bool,
     },
     /// The client of `cargo xtask bench` for transactions.
     Transactions(bench::transactions::Plan),
@@ -306,8 +309,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),
         Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
-        Task::Guides { only } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
-        Task::Guides { only } => Ok(guides::run(&tools, only.as_deref())),
+        Task::Guides { only, .. } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
+        Task::Guides { only, all } => Ok(guides::run(&tools, only.as_deref(), all)),
         Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),
         Task::Rebalances(plan) => bench::rebalances::run(&plan).map(|()| true),
         Task::List => {

@@ -146,7 +146,7 @@ fn test_release(gate: &mut Gate, built: &Built, binaries: &[PathBuf; 2]) -> Outc
         upgrade.arg(earlier_broker(commit)?);
         jobs.push(job(&format!("rolling upgrade from {commit}"), upgrade));
     }
-    jobs.push(job("guides", compat_command(&compat, dist, ["guides"])));
+    jobs.push(job("guides", compat_command(&compat, dist, ["guides", "--all"])));
 
     gate.tests_side_by_side(jobs, 2, Entry::Program);
     Ok(())

@@ -20,29 +20,34 @@ use crate::{
 };
 use page::Page;
 
-const GUIDES: [&str; 8] = [
+const GUIDES: [&str; 10] = [
+    SLOW,
     "moving-from-kafka",
     "metrics-pipeline",
     "three-brokers-on-one-host",
     "losing-a-leader",
     "see-and-steer",
     "small-disks",
+    "standby-in-another-region",
     "../security",
     "../recovery",
 ];
+/// The gate leaves out this guide, which starts a Kafka and waits for a cut-over.
+const SLOW: &str = "moving-from-a-hosted-kafka";
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] =
     &[("recovery", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
 const TIMEOUT_SECONDS: &str = "300";
 
-/// True if every guide does what its page says.
-pub(crate) fn run(tools: &Tools, only: Option<&str>) -> bool {
+/// True if every guide does what its page says. [`SLOW`] runs with `all`, or if `only` names it.
+pub(crate) fn run(tools: &Tools, only: Option<&str>, all: bool) -> bool {
     if !apart("true").status().is_ok_and(|ended| ended.success()) {
         print_line(&format!("not counted, for want of namespaces: the guides {}", GUIDES.join(", ")));
         return std::env::var("CI").as_deref() != Ok("true");
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
     let pages = GUIDES.map(|name| (name.trim_start_matches("../"), folder.join(name).with_extension("md")));
+    let pages: Vec<_> = pages.into_iter().filter(|(name, _)| all || only.is_some() || *name != SLOW).collect();
     side_by_side::run("guides", &pages, only, |name, path| {
         follow(name, &Page::parse(&fs::read_to_string(path)?), tools)
     })
