@@ -86,7 +86,9 @@ pub(crate) async fn run(node: Arc<Node>, mut stopped: watch::Receiver<bool>) {
         tokio::select! {
             biased;
             _ = stopped.wait_for(|stopped| *stopped) => break,
-            Some(Ok(name)) = supervisors.join_next() => _ = supervised.remove(&name),
+            Some(Ok(name)) = supervisors.join_next() => {
+                supervised.remove(&name);
+            }
             _ = changes.changed() => {}
         }
     }

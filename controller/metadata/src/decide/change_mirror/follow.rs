@@ -78,7 +78,7 @@ fn one(
             }
         }
         (None, Some((topic_id, offsets))) => {
-            join(context, draft, mirror, source, &topic, (*topic_id, offsets.as_slice()))?
+            join(context, draft, mirror, source, &topic, (*topic_id, offsets.as_slice()))?;
         }
         (None, None) if present.as_ref().is_some_and(|stopped| stopped.mirror.as_ref() == Some(mirror)) => {
             return Ok(());
