@@ -29,7 +29,6 @@ const JVM_AS_SHIPPED: [&str; 9] = [
     "-Djava.awt.headless=true",
     "-Dlog4j2.level=WARN",
 ];
-const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// How often a broker that starts is asked whether it answers.
 const ASK_INTERVAL: Duration = Duration::from_micros(500);
@@ -70,7 +69,7 @@ impl Program {
     }
 
     /// The command that runs `tool`, a class of Kafka's, or Milena itself.
-    fn command(&self, class: &str) -> Command {
+    pub(super) fn command(&self, class: &str) -> Command {
         let mut command = pinned::command(pinned::BROKER_CORE, self.executable());
         if let Self::Kafka { class_path, options, .. } = self {
             command.args(JVM_AS_SHIPPED).args(*options).args(["-cp", class_path, class]);
@@ -154,9 +153,9 @@ impl Broker {
         fs::write(&properties, properties_text(ports, index, &dir.join("data")) + more)?;
         let format = match program {
             Program::Milena { .. } => None,
-            Program::Kafka { .. } => Some(format(program, &properties, ports.len())?),
+            Program::Kafka { .. } => Some(format(program, &properties, ports)?),
         };
-        let child = spawn(program, dir)?;
+        let child = spawn(program, dir, ports[0].plain)?;
         let cluster: Vec<_> = ports.iter().map(|ports| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.plain))).collect();
         Ok((
             Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster },
@@ -216,7 +215,7 @@ impl Broker {
     pub(crate) fn start_again(&mut self, program: &Program, properties: &str) -> Outcome {
         let file = self.dir.join("server.properties");
         fs::write(&file, fs::read_to_string(&file)? + properties)?;
-        self.child = spawn(program, &self.dir)?;
+        self.child = spawn(program, &self.dir, self.cluster[0].port())?;
         self.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))
     }
 
@@ -264,16 +263,22 @@ impl Drop for Broker {
     }
 }
 
-fn spawn(program: &Program, dir: &Path) -> Outcome<Child> {
+/// The id of the cluster whose first node has this port. A mirror refuses a source with the id of its own cluster.
+fn cluster_id(first_port: u16) -> String {
+    format!("4L6g3nShT-eMCtK-{first_port:05}w")
+}
+
+fn spawn(program: &Program, dir: &Path, first_port: u16) -> Outcome<Child> {
     let log = File::create(dir.join("broker.log"))?;
     let mut command = program.command("kafka.Kafka");
-    command.arg(dir.join("server.properties")).current_dir(dir).env("CLUSTER_ID", CLUSTER_ID);
+    command.arg(dir.join("server.properties")).current_dir(dir).env("CLUSTER_ID", cluster_id(first_port));
     Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
 }
 
-fn format(program: &Program, properties: &Path, nodes: usize) -> Outcome<Duration> {
+fn format(program: &Program, properties: &Path, ports: &[Ports]) -> Outcome<Duration> {
     let mut command = program.command("kafka.tools.StorageTool");
-    command.args(["format", "-t", CLUSTER_ID, "-c"]).arg(properties).args((nodes == 1).then_some("--standalone"));
+    command.args(["format", "-t", &cluster_id(ports[0].plain), "-c"]).arg(properties);
+    command.args((ports.len() == 1).then_some("--standalone"));
     let started = Instant::now();
     let output = command.output()?;
     if output.status.success() {

@@ -1,5 +1,5 @@
 //! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
-//! and so do W36 and W50 to W63.
+//! and so do W36 and W50 to W73.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::shell::{Outcome, say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 15] = [
+pub(crate) const ALL: [(&str, &str, Measure); 19] = [
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
@@ -32,6 +32,10 @@ pub(crate) const ALL: [(&str, &str, Measure); 15] = [
     ("W61", "a light load alone, and beside uploads", super::tiering::latency),
     ("W62", "a consumer reads from a store with a latency of 100 ms", super::tiering::reads),
     ("W63", "a start with 10 and 100 tiered segments", super::tiering::starts),
+    ("W70", "a mirror copies a backlog over a link with a round trip of 50 ms", super::mirroring::over_a_link),
+    ("W71", "the same copy by a mirror and by MirrorMaker 2", super::mirroring::beside_mirror_maker),
+    ("W72", "a mirror of 10,000 partitions", super::mirroring::many_partitions),
+    ("W73", "the cut-over of 1,000 idle partitions", super::mirroring::cut_over),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.

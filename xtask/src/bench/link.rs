@@ -8,7 +8,9 @@ mod proxy;
 
 use std::{
     fs,
-    thread::sleep,
+    io::{self, Write as _},
+    net::{TcpListener, TcpStream},
+    thread::{self, sleep},
     time::{Duration, Instant},
 };
 
@@ -37,7 +39,7 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
         return Ok(());
     }
     for (settings, ids) in SETTINGS {
-        let properties = |listeners: &str| Ok(behind_a_proxy(listeners)? + settings);
+        let properties = |listeners: &str| Ok(Link::start()?.properties(listeners) + settings);
         let mut nodes = Broker::start_cluster_with(growth.program, &growth.runs.dir.join("Milena"), 3, properties)?;
 
         for (id, (partitions, megabytes)) in ids.into_iter().zip(SIZES) {
@@ -52,16 +54,46 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     Ok(())
 }
 
-/// The properties of a node that the other brokers reach through a proxy.
-fn behind_a_proxy(listeners: &str) -> Outcome<String> {
-    let near = format!("127.0.0.1:{}", free_port());
-    let far = proxy::start(near.clone(), ROUND_TRIP)?;
-    Ok(format!(
-        "listeners={listeners},FAR://{near}\n\
-         advertised.listeners={listeners},FAR://{far}\n\
-         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,FAR:PLAINTEXT\n\
-         inter.broker.listener.name=FAR\n"
-    ))
+/// A proxy, and the free port to which it leads.
+pub(super) struct Link {
+    near: String,
+    far: String,
+}
+
+impl Link {
+    pub(super) fn start() -> Outcome<Self> {
+        let near = format!("127.0.0.1:{}", free_port());
+        Ok(Self { far: proxy::start(near.clone(), ROUND_TRIP)?, near })
+    }
+
+    /// The MB/s at which a new link carries so many megabytes, if the sender waits for no answer.
+    pub(super) fn capacity(megabytes: u32) -> Outcome<f64> {
+        let link = Self::start()?;
+        let listener = TcpListener::bind(&link.near)?;
+        let receiver = TcpStream::connect(&link.far)?;
+        let (mut sender, megabyte) = (listener.accept()?.0, vec![0_u8; 1_000_000]);
+
+        let started = Instant::now();
+        thread::spawn(move || (0..megabytes).try_for_each(|_| sender.write_all(&megabyte)));
+        let bytes = io::copy(&mut io::BufReader::with_capacity(1 << 20, receiver), &mut io::sink())?;
+        Ok(bytes as f64 / 1e6 / started.elapsed().as_secs_f64())
+    }
+
+    /// The address of the proxy.
+    pub(super) fn far(&self) -> &str {
+        &self.far
+    }
+
+    /// The properties of a node that other brokers reach through the proxy.
+    pub(super) fn properties(&self, listeners: &str) -> String {
+        let Self { near, far } = self;
+        format!(
+            "listeners={listeners},FAR://{near}\n\
+             advertised.listeners={listeners},FAR://{far}\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,FAR:PLAINTEXT\n\
+             inter.broker.listener.name=FAR\n"
+        )
+    }
 }
 
 /// Fills a topic on node 1 while its follower, node 2, is stopped. Returns the MB/s at which the follower then copies it.

@@ -15,6 +15,7 @@ mod growth;
 mod link;
 mod machine;
 mod measure;
+mod mirroring;
 mod monitoring;
 pub(crate) mod page;
 mod pinned;
@@ -60,7 +61,8 @@ const START_ID: &str = "W18";
 const PAGE: (&str, &str) =
     ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47");
 /// The name and the workloads of each set.
-const SETS: [(&str, &str); 3] = [PAGE, ("growth", "W50 W51 W52 W53"), ("tiering", "W60 W61 W62 W63")];
+const SETS: [(&str, &str); 4] =
+    [PAGE, ("growth", "W50 W51 W52 W53"), ("tiering", "W60 W61 W62 W63"), ("mirroring", "W70 W71 W72 W73")];
 
 /// Only a broker that hangs takes longer for anything. On a busy machine a JVM starts for a minute, and Kafka makes or
 /// deletes a thousand logs for another two, also before it stops.
@@ -69,7 +71,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`) or by a set (`page`, `growth`, `tiering`). W30 to W36 and W50 to W63 run only if they are named.
+    /// Only these workloads, by their ids (`W1,W8`) or by a set (`page`, `growth`, `tiering`, `mirroring`). W30 to W36 and W50 to W73 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.

@@ -1,8 +1,9 @@
-//! The five requests that the benchmark sends itself, by hand: Metadata v1 (does it answer yet?), CreateTopics v2,
-//! ListOffsets v1 (is the topic served yet?), Fetch v4 (is the first record there?) and DeleteTopics v1.
+//! The six requests that the benchmark sends itself, by hand: Metadata v1 (does it answer yet?), CreateTopics v2,
+//! ListOffsets v1 (is the topic served yet?), Fetch v4 (is the first record there?), Produce v3 (is it writable yet?) and DeleteTopics v1.
 //! Everything else is the real client's business.
 
 use std::{
+    collections::BTreeMap,
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
     thread::sleep,
@@ -12,6 +13,7 @@ use std::{
 use super::PATIENCE;
 use crate::shell::Outcome;
 
+const PRODUCE: (i16, i16) = (0, 3);
 const FETCH: (i16, i16) = (1, 4);
 const LIST_OFFSETS: (i16, i16) = (2, 1);
 const METADATA: (i16, i16) = (3, 1);
@@ -77,13 +79,9 @@ fn create(nodes: &[SocketAddr], names: &[String], partitions: i32, body: Body) -
 /// Waits until every partition tells where it ends: Kafka's controller answers before the broker has made the logs, and
 /// before it has deleted those that went before.
 pub(crate) fn await_leaders(nodes: &[SocketAddr], topic: &str, partitions: i32) -> Outcome {
-    let (a_consumer, the_end) = (-1, -1);
-    let mut body = Body::default().i32(a_consumer).count(1).string(topic).i32(partitions);
-    for partition in 0..partitions {
-        body = body.i32(partition).i64(the_end);
-    }
     let give_up = Instant::now() + PATIENCE;
-    while nodes.iter().map(|node| served(&call(*node, LIST_OFFSETS, &body)?)).sum::<Outcome<i32>>()? < partitions {
+    let led_by = |node: &SocketAddr| ends(*node, topic, partitions).map(|led| led.len() as i32);
+    while nodes.iter().map(led_by).sum::<Outcome<i32>>()? < partitions {
         if Instant::now() > give_up {
             return Err(format!("topic {topic} is not served").into());
         }
@@ -92,17 +90,49 @@ pub(crate) fn await_leaders(nodes: &[SocketAddr], topic: &str, partitions: i32) 
     Ok(())
 }
 
-/// Counts the partitions without an error in the answer to ListOffsets for one topic: rows of (partition, error code, timestamp, offset).
-fn served(answer: &[u8]) -> Outcome<i32> {
+/// The high watermark of each partition that this node serves.
+pub(crate) fn ends(node: SocketAddr, topic: &str, partitions: i32) -> Outcome<BTreeMap<i32, i64>> {
+    let (a_consumer, the_end) = (-1, -1);
+    let mut body = Body::default().i32(a_consumer).count(1).string(topic).i32(partitions);
+    for partition in 0..partitions {
+        body = body.i32(partition).i64(the_end);
+    }
+    served(&call(node, LIST_OFFSETS, &body)?)
+}
+
+/// Sends `batch` to all partitions with `acks=1`, until they all accept it in one request.
+pub(crate) fn await_writes(node: SocketAddr, topic: &str, partitions: i32, batch: &[u8]) -> Outcome {
+    let (no_transactional_id, acks) = (-1, 1);
+    let mut body = Body::default().i16(no_transactional_id).i16(acks).i32(OPERATION_TIMEOUT_MS);
+    body = body.count(1).string(topic).i32(partitions);
+    for partition in 0..partitions {
+        body = body.i32(partition).count(batch.len());
+        body.0.extend(batch);
+    }
+
+    let give_up = Instant::now() + ANSWER_TIMEOUT;
+    while served(&call(node, PRODUCE, &body)?)?.len() < partitions as usize {
+        if Instant::now() > give_up {
+            return Err(format!("topic {topic} takes no writes").into());
+        }
+        sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
+
+/// The partitions without an error in the answer for one topic, each with its last number. ListOffsets has rows of
+/// (partition, error code, timestamp, offset), and Produce has rows of (partition, error code, offset, timestamp).
+fn served(answer: &[u8]) -> Outcome<BTreeMap<i32, i64>> {
     let mut answer = Answer(answer);
     let _topics = answer.i32()?;
     answer.string()?;
     let partitions = answer.i32()?;
-    let mut served = 0;
+    let mut served = BTreeMap::new();
     for _ in 0..partitions {
-        let _partition = answer.i32()?;
-        served += i32::from(answer.i16()? == 0);
-        let _timestamp_and_offset = answer.take(16)?;
+        let (partition, error_code, _, last) = (answer.i32()?, answer.i16()?, answer.i64()?, answer.i64()?);
+        if error_code == 0 {
+            served.insert(partition, last);
+        }
     }
     Ok(served)
 }
@@ -210,6 +240,10 @@ impl<'a> Answer<'a> {
     fn i32(&mut self) -> Outcome<i32> {
         Ok(i32::from_be_bytes(self.take(4)?.try_into()?))
     }
+
+    fn i64(&mut self) -> Outcome<i64> {
+        Ok(i64::from_be_bytes(self.take(8)?.try_into()?))
+    }
 }
 
 #[cfg(test)]
@@ -226,13 +260,13 @@ mod tests {
     }
 
     #[test]
-    fn counts_the_partitions_that_are_served() {
+    fn reads_the_ends_of_the_partitions_that_are_served() {
         let answer_with = |codes: [i16; 2]| {
             let answer = Body::default().count(1).string("t").count(codes.len());
-            (0..).zip(codes).fold(answer, |answer, (index, code)| answer.i32(index).i16(code).i64(-1).i64(0)).0
+            (0..).zip(codes).fold(answer, |answer, (index, code)| answer.i32(index).i16(code).i64(-1).i64(7)).0
         };
-        assert_eq!(served(&answer_with([0, 0])).unwrap(), 2);
-        assert_eq!(served(&answer_with([0, 6])).unwrap(), 1);
+        assert_eq!(served(&answer_with([0, 0])).unwrap(), BTreeMap::from([(0, 7), (1, 7)]));
+        assert_eq!(served(&answer_with([0, 6])).unwrap(), BTreeMap::from([(0, 7)]));
     }
 
     #[test]

@@ -126,14 +126,14 @@ impl Results {
     }
 
     /// Whether Kafka was warm and not overloaded in a workload. On three nodes, the share of its JIT compilers must show that.
-    /// The workloads of `growth` start a new JVM, and do not check that it becomes warm.
+    /// The workloads of `growth` start a new JVM, so only that share can show that it is warm.
     fn is_fair(&self, workload: &str) -> bool {
         let figures = || self.figures.iter().filter(|figure| figure.workload == workload);
         let compilers = figures().find(|figure| figure.metric == "JIT compilers").and_then(|it| it.kafka?.median());
         let has_one_node = figures().all(|figure| figure.metric != "CPU of all brokers");
         let is_warm = compilers.map_or(has_one_node, |percent| percent <= WARM_COMPILERS_PERCENT_MAX);
-        let has_new_jvm = growth::ALL.iter().any(|(id, ..)| workload.starts_with(*id));
-        is_warm && !has_new_jvm && !figures().any(|figure| matches!(figure.kafka, Some(Cell::Overloaded)))
+        let may_be_cold = compilers.is_none() && growth::ALL.iter().any(|(id, ..)| workload.starts_with(*id));
+        is_warm && !may_be_cold && !figures().any(|figure| matches!(figure.kafka, Some(Cell::Overloaded)))
     }
 
     fn is_smoke_run(&self) -> bool {
@@ -147,11 +147,14 @@ impl Results {
         }
         lines.extend(self.runs.iter().enumerate().map(|(index, run)| describe(index + 1, &run.conditions)));
 
+        // A table without figures is left out.
+        let mut heading = None;
         for row in TABLE {
             if row.workload.is_empty() {
-                lines.push(format!("\n### {}\n\n{COLUMNS}", row.label));
+                heading = Some(format!("\n### {}\n\n{COLUMNS}", row.label));
             }
             let Some(figure) = self.find(row) else { continue };
+            lines.extend(heading.take());
             let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| cell.map(Cell::text).unwrap_or_default());
             let medians = figure.medians().filter(|(_, kafka)| *kafka > 0.0 && self.is_fair(row.workload));
             let ratio = medians.map(|(milena, kafka)| short(milena / kafka));
