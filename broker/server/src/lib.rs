@@ -17,6 +17,7 @@ mod lifecycle;
 pub mod logging;
 mod metadata_updates;
 pub mod metrics;
+mod mirror_links;
 pub mod mirroring;
 pub mod node;
 mod quotas;

@@ -1,8 +1,7 @@
 //! The broker's parts as its handlers see them.
 
-use std::any::Any;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -28,6 +27,7 @@ use crate::client_metrics::ClientMetrics;
 use crate::coordinators::Coordinators;
 use crate::dense_requests::DenseRequests;
 use crate::metrics::Counters;
+use crate::mirror_links::MirrorLinks;
 use crate::quotas::ClientQuotas;
 use crate::sasl::Sasl;
 use crate::share::Shares;
@@ -73,8 +73,8 @@ pub struct Node {
     pub counters: Arc<Counters>,
     /// The other brokers.
     pub brokers: Arc<Brokers>,
-    /// The mirrors that run here. The module `mirroring` uses the node, so only that module knows their type.
-    pub(crate) mirrors: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// The mirrors that run here.
+    pub(crate) mirrors: MirrorLinks,
     /// The second in which a failed automatic topic creation was last logged.
     pub last_complaint: AtomicI64,
 }

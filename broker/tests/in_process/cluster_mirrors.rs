@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::TcpListener;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::{ApiKey, CreateAclsRequest, CreateAclsResponse, IncrementalAlterConfigsResponse};
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{
+    ApiKey, CreateAclsRequest, CreateAclsResponse, FindCoordinatorRequest, FindCoordinatorResponse, GroupId,
+    IncrementalAlterConfigsResponse, OffsetCommitRequest, OffsetCommitResponse,
+};
 use milena::Broker;
 use milena::handlers::connection_state::ConnectionState;
 use milena::handlers::context::{ConnectionInfo, EndpointType};
@@ -14,11 +19,12 @@ use milena::handlers::{Reply, dispatch};
 use milena_client::mirrors::{Answer, Change, KEY, Mirror, Request, State};
 use milena_metadata::ConfigResourceType;
 use milena_metadata::acl::{AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
+use milena_metadata::mirror::{ChangeMirror, MirrorChange, MirrorConfig};
 use milena_protocol::principal::Principal;
 use milena_test_nodes::{Nodes, Voters};
 
 use crate::client::requests::config_change;
-use crate::client::{Client, frame, text};
+use crate::client::{Client, frame, text, topic_name};
 use crate::support::{self, until_true};
 
 const ADMIN: &str = "ANONYMOUS";
@@ -104,6 +110,18 @@ impl Site {
             .with_permission_type(permission.id());
         self.client.send(ApiKey::CreateAcls, 2, &CreateAclsRequest::default().with_creations(vec![acl]));
         assert_eq!(self.client.receive::<CreateAclsResponse>(ApiKey::CreateAcls, 2).results[0].error_code, 0);
+    }
+
+    /// Commits the offset 1 with metadata. Returns false while the coordinator is not ready.
+    fn try_to_commit(&mut self, group: &str, topic: &str) -> bool {
+        self.client.send(ApiKey::FindCoordinator, 3, &FindCoordinatorRequest::default().with_key(text(group)));
+        self.client.receive::<FindCoordinatorResponse>(ApiKey::FindCoordinator, 3);
+        let row = OffsetCommitRequestPartition::default().with_committed_offset(1);
+        let rows = vec![row.with_committed_metadata(Some(text("metadata")))];
+        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(rows);
+        let request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic]);
+        self.client.send(ApiKey::OffsetCommit, 8, &request);
+        self.client.receive::<OffsetCommitResponse>(ApiKey::OffsetCommit, 8).topics[0].partitions[0].error_code == 0
     }
 
     fn retention_ms(&self, topic: &str) -> String {
@@ -237,5 +255,50 @@ async fn a_topic_moves_with_its_configs_and_acls_and_comes_back_without_a_second
     old.follow(&new).await;
     old.until_end(3).await;
     assert_eq!(id(&old), before);
+    tokio::join!(old.stop(), new.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_refresh_names_no_group_that_the_client_may_not_describe() {
+    let (mut old, mut new) = (Site::start("").await, Site::start("offset.metadata.max.bytes=1").await);
+    old.client.create_topic("orders", 1, &[]);
+    old.client.append("orders", b"first");
+    new.add_acl(Permission::Allow, "operator", AclOperation::Alter, CLUSTER_NAME);
+    new.follow(&old).await;
+    new.until_end(1).await;
+    until_true("the offset is committed", async || old.try_to_commit("billing", "orders")).await;
+
+    let request = refresh();
+    until_true("the group is the first trouble", async || {
+        let (admin, operator) = (new.try_to_ask(ADMIN, &request), new.try_to_ask("operator", &request));
+        let ((_, shown), (_, hidden)) = tokio::join!(admin, operator);
+        assert!(!hidden.contains("billing"), "{hidden}");
+        shown.contains("billing") && hidden.contains("you lack Describe")
+    })
+    .await;
+    tokio::join!(old.stop(), new.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forced_cut_over_needs_no_secret() {
+    let (mut old, mut new) = (Site::start("").await, Site::start("").await);
+    old.client.create_topic("orders", 1, &[]);
+    old.client.append("orders", b"first");
+    new.follow(&old).await;
+    new.until_end(1).await;
+
+    // The keys that a broker finds after it has lost its provider. The handler would refuse them.
+    let lost = MirrorChange::Alter {
+        config: MirrorConfig(config(&old.secure, "${lost:password}")),
+        source_cluster_id: new.describe(ADMIN).await.source_cluster_id.into(),
+    };
+    let altered = new.broker.node().submit(ChangeMirror { mirror: "old".into(), change: lost }, Duration::from_mins(1));
+    assert_eq!(Box::pin(altered).await.unwrap().error, None);
+    let (_, message) = new.try_to_ask(ADMIN, &refresh()).await;
+    assert!(message.contains("broker 1 cannot use the mirror's keys"), "{message}");
+
+    new.ask(ADMIN, &change(Change::Force)).await;
+    until_true("the topic is stopped", async || new.describe(ADMIN).await.topics[0].state == State::Stopped).await;
+    assert_eq!(new.client.append("orders", b"second"), 1);
     tokio::join!(old.stop(), new.stop());
 }

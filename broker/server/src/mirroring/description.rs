@@ -1,14 +1,12 @@
 //! What this broker knows of its mirrors: the metadata, and what its own tasks have seen.
 
-use std::collections::BTreeSet;
-
 use milena_metadata::mirror::{Mirror, MirrorState, MirroredTopic};
 use milena_metadata::{MetadataImage, TopicImage};
 use milena_mirror::api::{self, State};
 use milena_mirror::secrets;
 use milena_protocol::kafka_uuid;
 
-use super::{Link, Mirrors};
+use crate::mirror_links::MirrorLink;
 use crate::node::Node;
 
 /// All mirrors, with all their topics and groups, and without secrets.
@@ -24,10 +22,7 @@ fn describe_mirror(node: &Node, image: &MetadataImage, mirror: &Mirror) -> api::
         source_cluster_id: mirror.source_cluster_id.to_string(),
         ..api::Mirror::default()
     };
-    let link = Mirrors::of(node).link(mirror).transpose().unwrap_or_else(|message| {
-        described.troubles.push(api::Trouble { topic: None, group: None, message });
-        None
-    });
+    let link = node.mirrors.get(mirror);
 
     for (id, mirrored) in image.mirrors.topics_of(&mirror.name) {
         let topic = image.topics.by_id(id);
@@ -36,10 +31,7 @@ fn describe_mirror(node: &Node, image: &MetadataImage, mirror: &Mirror) -> api::
     described.topics.sort_by(|one, other| one.name.cmp(&other.name));
 
     if let Some(link) = link {
-        let (found, known) = (link.admin.found(), image.scram.users().collect::<BTreeSet<_>>());
-        described.troubles.extend(found.troubles.iter().cloned().chain(link.groups.troubles()));
-        described.groups = link.groups.groups(node.now());
-        described.missing_users = found.users.iter().filter(|user| !known.contains(user.as_str())).cloned().collect();
+        link.add_findings(&mut described);
     }
     described
 }
@@ -48,13 +40,13 @@ fn describe_topic(
     image: &MetadataImage,
     topic: &TopicImage,
     mirrored: &MirroredTopic,
-    link: Option<&Link>,
+    link: Option<&dyn MirrorLink>,
 ) -> api::Topic {
     let partitions = topic.partitions.iter().map(|(&index, partition)| api::Partition {
         index,
         leader: partition.leader,
         stop_offset: image.mirrors.partition(topic.id, index).stop_offset,
-        progress: link.and_then(|link| link.copying.progress(&link.node, topic.id, index)),
+        progress: link.and_then(|link| link.progress(topic.id, index)),
     });
     api::Topic {
         name: topic.name.to_string(),

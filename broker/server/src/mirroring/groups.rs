@@ -94,12 +94,12 @@ pub(crate) async fn run(link: Arc<Link>) {
 }
 
 /// Copies the offsets that the source has now. The error is the first trouble.
-pub(crate) async fn refresh(link: &Link) -> Result<(), String> {
+pub(crate) async fn refresh(link: &Link) -> Result<(), Trouble> {
     let deadline = Instant::now() + REFRESH_TIME;
     loop {
         match Box::pin(round(link)).await {
             None => return Ok(()),
-            Some(trouble) if Instant::now() >= deadline => return Err(trouble.message),
+            Some(trouble) if Instant::now() >= deadline => return Err(trouble),
             Some(_) => sleep(REFRESH_PAUSE).await,
         }
     }

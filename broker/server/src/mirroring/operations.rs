@@ -7,13 +7,12 @@ use kafka_protocol::ResponseError;
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::validate_topic_name;
 use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState};
-use milena_mirror::api::Change;
+use milena_mirror::api::{Change, Trouble};
 use milena_mirror::selection::{self, Mirrored, Selection};
 use milena_mirror::settings::Settings;
 
 use super::admin::{self, CONTROLLER_TIMEOUT, no_controller};
 use super::source::Source;
-use super::{Link, Mirrors, groups};
 use crate::node::Node;
 
 /// Kafka's error code, and a message for the operator.
@@ -100,13 +99,17 @@ pub(crate) async fn change(
 }
 
 /// Copies this broker's share now, with the newest keys and the newest metadata.
-pub(crate) async fn refresh(node: &Node, name: &str) -> Result<(), Refusal> {
+pub(crate) async fn refresh(node: &Node, name: &str, may_see: impl Fn(&Trouble) -> bool) -> Result<(), Refusal> {
     let (_, mirror) = newest(node, name).await?;
-    let link = tokio::time::timeout(CONTROLLER_TIMEOUT, link_of(node, &mirror)).await;
-    let link = link.unwrap_or_else(|_| Err(format!("broker {} has not started the mirror", node.id)));
-    let link = link.map_err(Refusal::unavailable)?;
-    Box::pin(admin::round(&link)).await.map_err(Refusal::unavailable)?;
-    Box::pin(groups::refresh(&link)).await.map_err(Refusal::unavailable)
+    let link = tokio::time::timeout(CONTROLLER_TIMEOUT, node.mirrors.wait_for(&mirror)).await;
+    let link = link.map_err(|_| Refusal::unavailable(format!("broker {} has not started the mirror", node.id)))?;
+    match link.refresh().await {
+        Ok(()) => Ok(()),
+        Err(trouble) if may_see(&trouble) => Err(Refusal::unavailable(trouble.message)),
+        Err(_) => {
+            Err(Refusal::unavailable("the offsets of a group or topic on which you lack Describe are not copied"))
+        }
+    }
 }
 
 /// Returns the topics or ACLs that the controller has left out, each with the reason.
@@ -121,8 +124,7 @@ pub(super) async fn submit(node: &Node, name: &str, change: MirrorChange) -> Res
 
 /// Checks the keys, connects with them, and returns the source's cluster id.
 async fn greet(node: &Node, name: &str, config: &MirrorConfig) -> Result<Arc<str>, Refusal> {
-    Settings::parse(&config.0).map_err(Refusal::invalid_config)?;
-    let source = Source::new(node, name, config, None).await.map_err(Refusal::invalid_config)?;
+    let source = Source::new(node, name, config, None);
     let metadata = source.metadata(Some(&[])).await.map_err(Refusal::invalid_config)?;
     metadata.cluster_id.as_deref().map(Arc::from).ok_or_else(|| Refusal::invalid_config("the source has no cluster id"))
 }
@@ -133,18 +135,6 @@ async fn newest(node: &Node, name: &str) -> Result<(Arc<MetadataImage>, Arc<Mirr
     match image.mirrors.get(name).cloned() {
         Some(mirror) => Ok((image, mirror)),
         None => Err(Refusal::new(ResponseError::ResourceNotFound, format!("The mirror '{name}' does not exist."))),
-    }
-}
-
-/// Waits until the supervisor has tried to make the link with these keys.
-async fn link_of(node: &Node, mirror: &Mirror) -> Result<Arc<Link>, String> {
-    let mirrors = Mirrors::of(node);
-    let mut changes = mirrors.0.subscribe();
-    loop {
-        if let Some(link) = mirrors.link(mirror) {
-            return link;
-        }
-        _ = changes.changed().await;
     }
 }
 

@@ -64,8 +64,10 @@ struct Shared {
     state: Mutex<State>,
 }
 
+#[derive(Default)]
 struct State {
-    access: Arc<Access>,
+    /// `None` until the keys have been read.
+    access: Option<Arc<Access>>,
     brokers: BTreeMap<i32, Address>,
     /// By broker. `None` has the connections for any broker.
     idle: BTreeMap<Option<i32>, Vec<Open>>,
@@ -94,20 +96,14 @@ pub(crate) struct SourceConnection {
 }
 
 impl Source {
-    /// Reads the keys, and the files and references that they name. It opens no connection.
-    pub(crate) async fn new(
-        node: &Node,
-        mirror: &str,
-        config: &MirrorConfig,
-        cluster_id: Option<Arc<str>>,
-    ) -> Result<Self, SourceError> {
-        Self::with_keys(Keys::new(&node.config, mirror, config), cluster_id).await
+    /// The first request reads the keys, and the files and references that they name. If that fails, the next one tries again.
+    pub(crate) fn new(node: &Node, mirror: &str, config: &MirrorConfig, cluster_id: Option<Arc<str>>) -> Self {
+        Self::with_keys(Keys::new(&node.config, mirror, config), cluster_id)
     }
 
-    async fn with_keys(keys: Keys, cluster_id: Option<Arc<str>>) -> Result<Self, SourceError> {
-        let state = State { access: read(&keys).await?, brokers: BTreeMap::new(), idle: BTreeMap::new(), turn: 0 };
+    fn with_keys(keys: Keys, cluster_id: Option<Arc<str>>) -> Self {
         let cluster_id = cluster_id.map_or_else(OnceLock::new, OnceLock::from);
-        Ok(Self(Arc::new(Shared { keys, cluster_id, state: Mutex::new(state) })))
+        Self(Arc::new(Shared { keys, cluster_id, state: Mutex::default() }))
     }
 
     /// The brokers, and these topics or all. It creates no topic, and its answer has the cluster's id.
@@ -175,11 +171,12 @@ impl Source {
         if let Some(open) = self.take(None) {
             return Ok(open);
         }
-        let mut peers = self.next_peers().into_iter();
+        let access = self.access().await?;
+        let mut peers = self.next_peers(&access.bootstrap).into_iter();
         let (mut attempts, mut failures) = (FuturesUnordered::new(), Vec::new());
         loop {
             if let Some(peer) = peers.next() {
-                attempts.push(self.open(peer));
+                attempts.push(self.open(&access, peer));
             }
             match timeout(HEAD_START, attempts.next()).await {
                 Ok(Some(Ok(open))) => return Ok(open),
@@ -190,7 +187,7 @@ impl Source {
         }
 
         let failure = failures.into_iter().min().expect("bootstrap.servers has an address");
-        Err(self.read_again_after(failure).await)
+        Err(self.read_again_after(failure))
     }
 
     /// A connection to this broker.
@@ -203,19 +200,19 @@ impl Source {
         }
         let address = self.address_of(broker).ok_or_else(|| SourceError::absent(broker))?;
 
-        match Box::pin(self.open(Peer { broker: Some(broker), address })).await {
+        let access = self.access().await?;
+        match Box::pin(self.open(&access, Peer { broker: Some(broker), address })).await {
             Ok(open) => Ok(open),
             Err(failure) => {
                 // The broker may come back at another address.
                 self.0.state.lock().brokers.remove(&broker);
-                Err(self.read_again_after(failure).await)
+                Err(self.read_again_after(failure))
             }
         }
     }
 
-    async fn open(&self, peer: Peer) -> Result<Open, SourceError> {
-        let access = Arc::clone(&self.0.state.lock().access);
-        let Access { connector, client_id, silence, .. } = &*access;
+    async fn open(&self, access: &Access, peer: Peer) -> Result<Open, SourceError> {
+        let Access { connector, client_id, silence, .. } = access;
         let greeting = Step::Greeting { has_tls: connector.tls.is_some() };
         let stream = connector.open(&peer.address.host, peer.address.port).await;
         let stream = stream.map_err(|error| peer.failed(greeting, &RequestError::Broken(error)))?;
@@ -261,13 +258,24 @@ impl Source {
         Ok(answer)
     }
 
-    /// Reads the references again after a refusal, because the secrets behind them may have changed.
-    async fn read_again_after(&self, failure: SourceError) -> SourceError {
+    /// Reads the keys unless that has been done. Reading a keystore takes long.
+    async fn access(&self) -> Result<Arc<Access>, SourceError> {
+        let known = self.0.state.lock().access.clone();
+        if let Some(access) = known {
+            return Ok(access);
+        }
+        let (keys, broker) = (self.0.keys.clone(), self.0.keys.broker);
+        let access = env::spawn_blocking(move || keys.read()).await.unwrap_or_else(|error| Err(error.to_string()));
+        let unusable = |reason: String| format!("broker {broker} cannot use the mirror's keys: {reason}");
+        let access = Arc::new(access.map_err(unusable).map_err(SourceError::of_keys)?);
+        self.0.state.lock().access = Some(Arc::clone(&access));
+        Ok(access)
+    }
+
+    /// After a refusal, the next connection reads the references again. The secrets behind them may have changed.
+    fn read_again_after(&self, failure: SourceError) -> SourceError {
         if failure.is_refusal() && self.0.keys.has_references() {
-            match read(&self.0.keys).await {
-                Ok(access) => self.0.state.lock().access = access,
-                Err(unreadable) => return unreadable,
-            }
+            self.0.state.lock().access = None;
         }
         failure
     }
@@ -277,13 +285,13 @@ impl Source {
     }
 
     /// The addresses to try for any broker. Each call begins with other ones.
-    fn next_peers(&self) -> Vec<Peer> {
+    fn next_peers(&self, bootstrap: &[Address]) -> Vec<Peer> {
         let mut state = self.0.state.lock();
         let turn = state.turn;
         state.turn = turn.wrapping_add(1);
 
         let known = state.brokers.iter().map(|(id, address)| Peer { broker: Some(*id), address: address.clone() });
-        let bootstrap = state.access.bootstrap.iter().map(|address| Peer { broker: None, address: address.clone() });
+        let bootstrap = bootstrap.iter().map(|address| Peer { broker: None, address: address.clone() });
         let rotated = |mut peers: Vec<Peer>| {
             let first = turn % peers.len().max(1);
             peers.rotate_left(first);
@@ -356,13 +364,6 @@ impl SourceConnection {
         self.is_in_doubt = answer.is_err();
         answer.map_err(|error| self.open.peer.failed(Step::Request, &error))
     }
-}
-
-/// Reading a keystore takes long.
-async fn read(keys: &Keys) -> Result<Arc<Access>, SourceError> {
-    let keys = keys.clone();
-    let access = env::spawn_blocking(move || keys.read()).await.unwrap_or_else(|error| Err(error.to_string()));
-    access.map(Arc::new).map_err(SourceError::of_keys)
 }
 
 fn metadata_request(topics: Option<&[&str]>) -> MetadataRequest {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{Alter, Describe};
-use milena_mirror::api::{Answer, Mirror, Request};
+use milena_mirror::api::{Answer, Mirror, Request, Trouble};
 
 use super::permission::{OnCluster, OnGroup, OnTopic};
 use crate::handlers::context::Context;
@@ -82,7 +82,8 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
             (mirror, format!("applied {change:?} to {} topics of {patterns:?}", topics.len()))
         }
         Request::RefreshClusterMirror { mirror } => {
-            operations::refresh(node, checked(&mirror)?).await?;
+            let may_see = |trouble: &Trouble| shows_trouble(context, trouble);
+            operations::refresh(node, checked(&mirror)?, may_see).await?;
             return Ok(topics);
         }
         Request::DescribeClusterMirrors { .. } => return Ok(topics),
@@ -104,16 +105,17 @@ fn servers(config: &BTreeMap<String, String>) -> String {
 
 /// The mirrors without the topics and groups that the client may not describe.
 fn describe(context: &Context<'_>, name: Option<String>) -> Vec<Mirror> {
-    let shows_topic = |topic: &str| OnTopic::listed(Describe).allows(context, topic);
-    let shows_group = |group: &str| OnGroup::listed(Describe).allows(context, group);
     let mut mirrors = mirroring::describe(context.node);
     mirrors.retain(|mirror| name.as_ref().is_none_or(|name| *name == mirror.name));
     for mirror in &mut mirrors {
-        mirror.topics.retain(|topic| shows_topic(&topic.name));
-        mirror.groups.retain(|group| shows_group(&group.name));
-        mirror
-            .troubles
-            .retain(|it| it.topic.as_deref().is_none_or(shows_topic) && it.group.as_deref().is_none_or(shows_group));
+        mirror.topics.retain(|topic| OnTopic::listed(Describe).allows(context, topic.name.as_str()));
+        mirror.groups.retain(|group| OnGroup::listed(Describe).allows(context, group.name.as_str()));
+        mirror.troubles.retain(|trouble| shows_trouble(context, trouble));
     }
     mirrors
+}
+
+fn shows_trouble(context: &Context<'_>, trouble: &Trouble) -> bool {
+    trouble.topic.as_deref().is_none_or(|topic| OnTopic::listed(Describe).allows(context, topic))
+        && trouble.group.as_deref().is_none_or(|group| OnGroup::listed(Describe).allows(context, group))
 }

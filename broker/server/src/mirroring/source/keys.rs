@@ -26,6 +26,8 @@ const NODE_CREDENTIALS: &str = "mirror.aws.node.credentials.enable";
 /// A mirror's keys, and the parts of the node's configuration that limit them.
 #[derive(Debug, Clone)]
 pub(super) struct Keys {
+    /// The id of this node.
+    pub(super) broker: i32,
     mirror: String,
     config: MirrorConfig,
     providers: Providers,
@@ -47,6 +49,7 @@ impl Keys {
     pub(super) fn new(node: &ServerConfig, mirror: &str, config: &MirrorConfig) -> Self {
         let switch = node.static_config.get(NODE_CREDENTIALS);
         Self {
+            broker: node.node_id,
             mirror: mirror.to_owned(),
             config: config.clone(),
             providers: node.providers.clone(),
@@ -62,6 +65,8 @@ impl Keys {
 
     /// Reads the keys, their references and their files. It blocks.
     pub(super) fn read(&self) -> Result<Access, String> {
+        // A later release may have stored a key `mirror.*` that this one does not know.
+        milena_mirror::settings::Settings::parse(&self.config.0)?;
         let keys = resolved(&self.config.0, self).map_err(|error| error.0)?;
         let is_read = |key: &str| ["bootstrap.", "security.", "ssl.", "sasl."].iter().any(|it| key.starts_with(it));
         for (key, value) in &self.config.0 {

@@ -156,8 +156,8 @@ fn keys(node: &ServerConfig, lines: &str) -> Keys {
     Keys::new(node, "old", &MirrorConfig(pairs(lines)))
 }
 
-async fn source(lines: &str) -> Source {
-    Source::with_keys(keys(&node(""), lines), None).await.unwrap()
+fn source(lines: &str) -> Source {
+    Source::with_keys(keys(&node(""), lines), None)
 }
 
 #[tokio::test]
@@ -173,7 +173,7 @@ async fn each_failure_names_its_cure_and_no_secret() {
         (WITH_SASL, format!("{PLAIN} | sasl.mechanism=SCRAM-SHA-256"), "correct sasl.mechanism"),
         (Server { password: Some("other"), ..open }, PLAIN.to_owned(), "(Access denied): check the credentials"),
     ] {
-        let source = source(&format!("{} | {lines}", server.start().0)).await;
+        let source = source(&format!("{} | {lines}", server.start().0));
         let message = source.metadata(None).await.unwrap_err().to_string();
         assert!(message.contains(cure) && !message.contains("pencil"), "{cure}: {message}");
     }
@@ -186,13 +186,13 @@ async fn an_address_that_refuses_is_named_or_passed_over() {
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let closed_address = closed.local_addr().unwrap();
 
-    let alone = source(&format!("bootstrap.servers={closed_address}")).await;
+    let alone = source(&format!("bootstrap.servers={closed_address}"));
     let message = alone.metadata(None).await.unwrap_err().to_string();
     assert!(message.contains(&format!("{closed_address} cannot be reached")), "{message}");
     assert!(message.contains("bootstrap.servers"), "{message}");
 
     let both = Server::default().start().0.replace('=', &format!("={closed_address},"));
-    source(&both).await.metadata(None).await.unwrap();
+    source(&both).metadata(None).await.unwrap();
 }
 
 #[tokio::test]
@@ -204,7 +204,7 @@ async fn stores_travel_as_contents_and_iam_as_a_token() {
     for (server, lines) in
         [(WITH_TLS, format!("{} | ssl.keystore.type=PEM | {keystore}", trusting())), (msk, format!("{IAM} | {key}"))]
     {
-        let source = source(&format!("{} | {lines}", server.start().0)).await;
+        let source = source(&format!("{} | {lines}", server.start().0));
         assert_eq!(source.metadata(None).await.unwrap().cluster_id.as_deref(), Some("old"));
     }
 }
@@ -212,11 +212,11 @@ async fn stores_travel_as_contents_and_iam_as_a_token() {
 #[tokio::test]
 async fn another_cluster_and_another_broker_are_refused() {
     let (servers, _) = Server::default().start();
-    let of_other = Source::with_keys(keys(&node(""), &servers), Some("new".into())).await.unwrap();
+    let of_other = Source::with_keys(keys(&node(""), &servers), Some("new".into()));
     let message = of_other.connect(1).await.unwrap_err().to_string();
     assert!(message.contains("has the cluster id old, but the mirror follows new"), "{message}");
 
-    let source = source(&servers).await;
+    let source = source(&servers);
     source.connect(1).await.unwrap();
     assert!(source.connect(2).await.unwrap_err().to_string().contains("has another node id"));
     assert_eq!(source.connect(3).await.unwrap_err(), SourceError::absent(3));
@@ -225,7 +225,7 @@ async fn another_cluster_and_another_broker_are_refused() {
 #[tokio::test]
 async fn a_connection_serves_many_requests_and_outlasts_one_that_the_source_lacks() {
     let (servers, connections) = Server::default().start();
-    let source = source(&servers).await;
+    let source = source(&servers);
     for _ in 0..3 {
         source.ask(Some(1), |_| metadata_request(None)).await.unwrap();
         assert!(source.ask(Some(1), |_| ListGroupsRequest::default()).await.unwrap_err().is_unsupported());
@@ -237,7 +237,7 @@ async fn a_connection_serves_many_requests_and_outlasts_one_that_the_source_lack
 #[tokio::test]
 async fn a_connection_is_replaced_when_its_session_ends() {
     let (servers, connections) = Server { session_lifetime_ms: 1, ..WITH_SASL }.start();
-    let mut own = source(&format!("{servers} | {PLAIN}")).await.connect(1).await.unwrap();
+    let mut own = source(&format!("{servers} | {PLAIN}")).connect(1).await.unwrap();
     while own.open.connection.is_usable() {
         tokio::task::yield_now().await;
     }
@@ -247,16 +247,17 @@ async fn a_connection_is_replaced_when_its_session_ends() {
 }
 
 #[tokio::test]
-async fn a_reference_is_read_again_after_a_refusal() {
+async fn a_reference_is_read_again_while_it_is_missing_or_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (file, path) = (dir.path().join("password"), dir.path().to_str().unwrap());
-    fs::write(&file, "outdated").unwrap();
     let login = PLAIN.replace("pencil", &format!("${{dir:{path}:password}}"));
     let keys = keys(&node(&granting(path)), &format!("{} | {login}", WITH_SASL.start().0));
-    let source = Source::with_keys(keys, None).await.unwrap();
+    let source = Source::with_keys(keys, None);
 
+    assert!(source.metadata(None).await.unwrap_err().to_string().contains("cannot use the mirror's keys"));
+    fs::write(&file, "outdated").unwrap();
+    assert!(source.metadata(None).await.unwrap_err().to_string().contains("fails the authentication"));
     fs::write(&file, "pencil").unwrap();
-    assert!(source.metadata(None).await.unwrap_err().is_refusal());
     source.metadata(None).await.unwrap();
 }
 
@@ -292,6 +293,7 @@ fn a_mirror_gets_only_what_the_node_grants() {
         (PLAIN.replace("'pencil'", "'a'pencil"), Some("Value not specified")),
         (format!("sasl.mechanism=${{dir:{STORES}/table:parts.pem}}"), Some("cannot be a reference")),
         ("bootstrap.servers=ann:pencil@127.0.0.1".to_owned(), Some("only host:port")),
+        ("mirror.of.a.later.release=1".to_owned(), Some("no such key")),
         (IAM.to_owned(), Some("mirror.aws.node.credentials.enable=true")),
     ] {
         let found = keys(&node, &format!("bootstrap.servers=127.0.0.1:1 | {lines}")).read().err();
