@@ -13,6 +13,9 @@ use milena_protocol::records::Header;
 
 use crate::api::State;
 
+/// How many answers without a batch show a gap.
+const GAP_PROOFS: u8 = 3;
+
 /// What a comparison reports.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finding {
@@ -59,7 +62,14 @@ impl Bounds {
 
         let end = stop.map_or(copy.end, Stop::copied_end);
         if source.end < end {
-            findings.push(Finding::Different(format!("the source lacks the offsets {} to {}", source.end, end - 1)));
+            let text = format!("the source lacks the offsets {} to {}", source.end, end - 1);
+            findings.push(if stop.is_some_and(|stop| !stop.has_own_records) {
+                Finding::Note(format!(
+                    "{text}, but this cluster has no record there: a forced cut-over may have put markers there"
+                ))
+            } else {
+                Finding::Different(text)
+            });
         } else if source.end > end {
             let text = match stop {
                 Some(_) => format!("the source has the offsets {end} to {} from after the cut-over", source.end - 1),
@@ -85,6 +95,8 @@ pub struct Stop {
     pub offset: i64,
     /// The abort markers directly below it, oldest first. A forced cut-over may have appended them.
     pub markers: Vec<Marker>,
+    /// Whether the copy has more than abort markers between the source's end and the stop offset.
+    pub has_own_records: bool,
 }
 
 /// An abort marker of the copy.
@@ -105,8 +117,22 @@ impl Stop {
     }
 
     /// Where the batches of the source end.
-    fn copied_end(&self) -> i64 {
+    pub fn copied_end(&self) -> i64 {
         self.forced().next().map_or(self.offset, |marker| marker.offset)
+    }
+}
+
+/// Recognises that compaction has removed the last batches of a log. A fetch there gets no batch, however often it asks.
+#[derive(Debug, Default)]
+pub struct EmptyAnswers(u8);
+
+impl EmptyAnswers {
+    /// Takes an answer that has no batch for `offset`, and names the end `end`. Returns whether a gap reaches up to there.
+    pub fn show_gap(&mut self, offset: i64, end: i64) -> bool {
+        self.0 += u8::from(offset < end);
+        let is_gap = self.0 == GAP_PROOFS;
+        self.0 %= GAP_PROOFS;
+        is_gap
     }
 }
 
@@ -194,14 +220,30 @@ mod tests {
 
     #[test]
     fn late_records_differ_and_forced_markers_do_not() {
-        let planned = Stop { offset: 9, markers: Vec::new() };
+        let planned = Stop { offset: 9, markers: Vec::new(), has_own_records: false };
         assert_eq!(judge(0..9, 0..50, State::Stopped, Some(&planned)), (0..9, String::new()));
         assert_eq!(judge(0..10, 3..50, State::Stopped, Some(&planned)), (3..9, "ND".to_owned()));
 
         let marker = |offset, is_at_source| Marker { offset, producer_id: 1, is_at_source };
-        let forced = Stop { offset: 9, markers: vec![marker(7, true), marker(8, false)] };
+        let forced = Stop { offset: 9, markers: vec![marker(7, true), marker(8, false)], has_own_records: false };
         assert_eq!(judge(0..8, 0..9, State::Stopped, Some(&forced)), (0..7, "N".to_owned()));
         assert_eq!(judge(0..9, 0..9, State::Stopped, Some(&forced)), (0..7, "DN".to_owned()));
+    }
+
+    #[test]
+    fn removed_markers_are_no_difference_and_records_that_the_source_lacks_are_one() {
+        let stop = |has_own_records| Stop { offset: 9, markers: Vec::new(), has_own_records };
+        assert_eq!(judge(0..7, 0..20, State::Stopped, Some(&stop(false))), (0..7, "N".to_owned()));
+        assert_eq!(judge(0..7, 12..20, State::Stopped, Some(&stop(false))).1, "NN");
+        assert_eq!(judge(0..7, 0..20, State::Stopped, Some(&stop(true))), (0..7, "D".to_owned()));
+    }
+
+    #[test]
+    fn three_empty_answers_below_their_end_show_a_gap() {
+        let mut answers = EmptyAnswers::default();
+        // A broker that throttles names no end.
+        let shown = [9, -1, 9, 5, 9, 9].map(|end| answers.show_gap(5, end));
+        assert_eq!(shown, [false, false, false, false, true, false]);
     }
 
     fn batch(leader_epoch: i32, values: [&str; 3]) -> Vec<u8> {

@@ -5,11 +5,14 @@ mod session;
 mod stop;
 mod verify;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use milena_client::{
-    Error,
-    mirrors::{Change, Request, State},
+    Error, TopicPartition,
+    mirrors::{Change, Request, State, Topic},
 };
 use milena_mirror::secrets::{FILE_KEYS, embed};
 
@@ -201,14 +204,10 @@ async fn recover(session: &mut Session<'_>, options: &Options) -> Result<(), Err
         return Err(refusal("No failed topic matches. --recover deletes only the copy of failed topics."));
     }
 
-    session.say(["This deletes these topics here, with all their records and group offsets:".to_owned()]);
-    session.say(failed.iter().map(|topic| {
-        let reason = topic.reason.as_deref().unwrap_or("failed");
-        format!("  {} ({}): {reason}", topic.name, counted(topic.partitions.len(), "partition"))
-    }));
-    session.say([
-        "Records that the source no longer has are lost. The mirror then copies what the source has.".to_owned()
-    ]);
+    let partitions: Vec<TopicPartition> =
+        describe::rows(&failed).map(|(topic, partition)| TopicPartition::new(&topic.name, partition.index)).collect();
+    let ranges = verify::log_ranges(&mut session.client, &partitions).await.unwrap_or_default();
+    session.say(losses(&failed, ranges));
     if !options.has("yes") {
         session.say(["Delete them? (y/n)".to_owned()]);
         let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
@@ -229,13 +228,59 @@ async fn recover(session: &mut Session<'_>, options: &Options) -> Result<(), Err
     Ok(())
 }
 
+/// What `--recover` deletes. `ranges` has the offsets of the partitions in their order, as far as they are known.
+fn losses(failed: &[Topic], ranges: Vec<Result<Range<i64>, Error>>) -> Vec<String> {
+    let mut ranges = ranges.into_iter();
+    let mut lines = vec!["This deletes these topics here, with all their records and group offsets:".to_owned()];
+    for topic in failed {
+        lines.push(format!(
+            "  {} has failed: {}",
+            topic.name,
+            topic.reason.as_deref().unwrap_or("the reason is unknown")
+        ));
+        for partition in &topic.partitions {
+            let offsets = match ranges.next() {
+                Some(Ok(range)) if range.is_empty() => "no records".to_owned(),
+                Some(Ok(range)) => format!("the offsets {} to {}", range.start, range.end - 1),
+                _ => "all offsets; no leader names them".to_owned(),
+            };
+            lines.push(format!("    {}-{}: {offsets}", topic.name, partition.index));
+        }
+    }
+    lines.push("The mirror then copies what the source has. Records that only this cluster has are lost.".to_owned());
+    lines.push("To keep them, export them first, or run --stop --force instead.".to_owned());
+    lines
+}
+
 #[cfg(test)]
 mod tests {
+    use milena_client::mirrors::Partition;
+
     use super::*;
 
     fn check(line: &str) -> Result<&'static str, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         action(&Options::parse("", OPTIONS, &words).unwrap()).map_err(|end| end.stderr)
+    }
+
+    #[test]
+    fn a_recovery_names_each_reason_and_the_offsets_that_go() {
+        let topic = |name: &str| Topic {
+            name: name.to_owned(),
+            reason: Some(format!("reason of {name}")),
+            partitions: (0..2).map(|index| Partition { index, ..Partition::default() }).collect(),
+            ..Topic::default()
+        };
+        let lines = losses(&[topic("a"), topic("b")], vec![Ok(3..10), Err(refusal("no leader")), Ok(5..5)]);
+        let expected = [
+            "  a has failed: reason of a",
+            "    a-0: the offsets 3 to 9",
+            "    a-1: all offsets; no leader names them",
+            "  b has failed: reason of b",
+            "    b-0: no records",
+            "    b-1: all offsets; no leader names them",
+        ];
+        assert_eq!(lines[1..7], expected);
     }
 
     #[test]

@@ -76,10 +76,10 @@ impl Waiting {
         Ok(self.outlast(session, outcome).await?.is_some())
     }
 
-    async fn refresh(&mut self, session: &mut Session<'_>) -> Result<bool, Error> {
+    async fn refresh(&mut self, session: &mut Session<'_>, topics: &[Topic]) -> Result<bool, Error> {
         let Some(failure) = session.refresh().await? else { return Ok(true) };
         let line = format!("Waiting for the source's topics and group offsets. {failure}");
-        self.pause(session, vec![line], Duration::from_secs(1)).await;
+        self.pause(session, with_way_out(vec![line], topics), Duration::from_secs(1)).await;
         Ok(false)
     }
 }
@@ -96,11 +96,11 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
         let topics = waiting.topics(session).await?;
         let step = cut_over.next(&topics, now_ms());
         let is_taken = match &step {
-            Step::Refresh => waiting.refresh(session).await?,
+            Step::Refresh => waiting.refresh(session, &topics).await?,
             Step::Stop => waiting.change(session, Change::Stop).await?,
             Step::End => waiting.change(session, Change::End).await?,
             Step::Wait(lines) => {
-                waiting.pause(session, lines.clone(), POLL).await;
+                waiting.pause(session, with_way_out(lines.clone(), &topics), POLL).await;
                 true
             }
             Step::Done => break topics.len(),
@@ -126,7 +126,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     session.say([format!("Stopped {}. They take writes here.", counted(count, "topic"))]);
 
     let give_up = Instant::now() + LAST_REFRESH_TIMEOUT;
-    while !waiting.refresh(session).await? {
+    while !waiting.refresh(session, &[]).await? {
         if Instant::now() >= give_up {
             return Err(refusal(
                 "The last group offsets could not be copied. Run --stop again before more groups move.",
@@ -136,6 +136,15 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     session
         .say(["Copied the last group offsets. --describe shows late writes at the source until --delete.".to_owned()]);
     Ok(())
+}
+
+/// Adds a line if a partition gets no answer of the source.
+fn with_way_out(mut lines: Vec<String>, topics: &[Topic]) -> Vec<String> {
+    let mut reported = rows(topics).filter(is_copied).filter_map(|(_, partition)| partition.progress.as_ref());
+    if reported.any(|progress| progress.lag_records.is_none()) {
+        lines.push("If the source is gone for good, run --stop --force. That loses what is not copied yet.".to_owned());
+    }
+    lines
 }
 
 fn given_up(reason: &str, topics: &[Topic]) -> Error {
@@ -284,6 +293,14 @@ mod tests {
         let partitions =
             (0..).zip(progress).map(|(index, progress)| Partition { index, progress, ..Partition::default() });
         vec![Topic { name: "t".to_owned(), partitions: partitions.collect(), ..Topic::default() }]
+    }
+
+    #[test]
+    fn a_wait_for_a_silent_source_names_the_way_out() {
+        let lines = |lag_records| {
+            with_way_out(Vec::new(), &topics([Some(Progress { lag_records, ..Progress::default() }), None, None]))
+        };
+        assert!(lines(None)[0].contains("--force") && lines(Some(3)).is_empty());
     }
 
     #[test]

@@ -184,7 +184,7 @@ async fn plan(
 }
 
 /// The log start and the high watermark of each partition, in their order.
-async fn log_ranges(
+pub(super) async fn log_ranges(
     client: &mut Client,
     partitions: &[TopicPartition],
 ) -> Result<Vec<Result<Range<i64>, Error>>, Error> {

@@ -36,6 +36,7 @@ impl Sides {
     /// Adds to `findings`, and returns how many offsets it has compared.
     pub(super) async fn compare(&mut self, job: &Job, findings: &mut Vec<Finding>) -> Result<i64, Error> {
         let (partition, mut bounds) = (&job.partition, job.bounds.clone());
+        (self.source.is_compacted, self.copy.is_compacted) = (job.is_compacted, job.is_compacted);
         // A copy begins with the first batch, which compaction may have left above the source's log start.
         if bounds.source.start < bounds.copy.start && bounds.copy.start <= bounds.source.end {
             let lacking = bounds.source.start..bounds.copy.start;
@@ -47,6 +48,15 @@ impl Sides {
             Some(offset) => Some(Box::pin(self.stop(job, offset)).await?),
             None => None,
         };
+        // The copy lacks nothing if compaction has removed the source's last batches, and no newer one follows.
+        let (copied, source_end) = (stop.as_ref().map_or(bounds.copy.end, Stop::copied_end), bounds.source.end);
+        if job.is_compacted
+            && bounds.source.contains(&copied)
+            && Box::pin(self.source.first_batch(partition, copied..source_end)).await?.is_none()
+            && self.source.stable_end(partition, source_end).await? == source_end
+        {
+            bounds.source.end = copied;
+        }
         let (mut offsets, found) = bounds.judge(job.state, stop.as_ref());
         findings.extend(found);
 
@@ -104,7 +114,10 @@ impl Sides {
             markers.push(Marker { offset, producer_id, is_at_source });
         }
         markers.reverse();
-        Ok(Stop { offset: stop_offset, markers })
+
+        let beyond_source = job.bounds.source.end.max(job.bounds.copy.start)..stop_offset;
+        let has_own_records = self.copy.has_records(&job.partition, beyond_source).await?;
+        Ok(Stop { offset: stop_offset, markers, has_own_records })
     }
 
     /// Moves the start of `offsets` behind what is compared.

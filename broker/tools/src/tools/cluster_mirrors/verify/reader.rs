@@ -19,7 +19,7 @@ use milena_client::{
     records::{Batch, corrupt},
     topic_name,
 };
-use milena_mirror::verify::Record;
+use milena_mirror::verify::{EmptyAnswers, Record};
 use milena_protocol::{BatchHeader, control_record::ControlRecordType};
 use tokio::time::{Instant, sleep};
 
@@ -39,6 +39,8 @@ pub(super) enum Isolation {
 /// A client of one cluster, with the leaders of the topic that it has read last.
 pub(super) struct Side {
     pub(super) client: Client,
+    /// Whether that topic is compacted. Then it has no tier, and may have a gap before its end.
+    pub(super) is_compacted: bool,
     /// Such as `the source`.
     name: &'static str,
     topic: Option<(String, Topic)>,
@@ -46,7 +48,7 @@ pub(super) struct Side {
 
 impl Side {
     pub(super) fn new(client: Client, name: &'static str) -> Self {
-        Self { client, name, topic: None }
+        Self { client, is_compacted: false, name, topic: None }
     }
 
     /// Returns at least one whole batch, if there is one.
@@ -111,6 +113,17 @@ impl Side {
             Err(error) if error.is(code::OFFSET_OUT_OF_RANGE) => Ok(None),
             batch => batch,
         }
+    }
+
+    /// Whether these offsets have more than abort markers and empty batches.
+    pub(super) async fn has_records(&mut self, partition: &TopicPartition, offsets: Range<i64>) -> Result<bool, Error> {
+        let mut reader = Reader::new(self, partition, offsets, Isolation::Uncommitted);
+        while let Some(batch) = reader.batch().await? {
+            if batch.header.records_count > 0 && !batch.is_abort_marker()? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn pause(&self, offset: i64, give_up: Instant) -> Result<(), Error> {
@@ -208,12 +221,16 @@ impl<'a> Reader<'a> {
     /// The next batch; `None` at the end.
     pub(super) async fn batch(&mut self) -> Result<Option<RawBatch>, Error> {
         let (give_up, mut has_fetched) = (Instant::now() + EMPTY_TIMEOUT, false);
+        let mut empty_answers = EmptyAnswers::default();
         while !self.offsets.is_empty() {
             let Some(header) = Batch::parse(&self.bytes)?.map(|batch| batch.header()) else {
                 if has_fetched {
                     self.side.pause(self.offsets.start, give_up).await?;
                 }
-                self.fetch().await?;
+                let end = self.fetch().await?;
+                if self.side.is_compacted && self.bytes.is_empty() && empty_answers.show_gap(self.offsets.start, end) {
+                    (self.offsets.start, self.has_gap) = (end, true);
+                }
                 has_fetched = true;
                 continue;
             };
@@ -252,7 +269,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    async fn fetch(&mut self) -> Result<(), Error> {
+    /// Returns up to where the answer could have had batches.
+    async fn fetch(&mut self) -> Result<i64, Error> {
         let row = self.side.fetch(self.partition, self.offsets.start, self.fetch_bytes, self.isolation).await?;
         if self.is_tail && row.last_stable_offset >= 0 {
             self.offsets.end = row.last_stable_offset;
@@ -262,6 +280,9 @@ impl<'a> Reader<'a> {
         self.aborts_ahead.sort_by_key(|abort| Reverse(*abort));
         self.aborted_producers.clear();
         self.bytes = row.records.unwrap_or_default();
-        Ok(())
+        Ok(match self.isolation {
+            Isolation::Uncommitted => row.high_watermark,
+            Isolation::Committed => row.last_stable_offset,
+        })
     }
 }
