@@ -65,6 +65,25 @@ fn the_epoch_shows_a_divergence_that_compaction_has_hidden_also_after_a_resume()
     world.check_fails("part at offset 10");
 }
 
+/// The manual names this limit.
+#[test]
+fn only_a_leader_that_knows_the_epoch_finds_a_divergence_in_removed_batches() {
+    let diverged = || {
+        let mut world = World::caught_up();
+        world.elect_there(10);
+        world.source.push(other(10, 20, 4));
+        world.source.push(other(20, 30, 4));
+        world.source.delete_up_to(20);
+        world
+    };
+    diverged().check_fails("part at offset 10");
+
+    let mut world = diverged();
+    world.elect_here();
+    world.check_copies_up_to(30);
+    assert_eq!(world.ours.start, 20);
+}
+
 #[test]
 fn a_new_leader_here_learns_the_sources_epoch_from_the_comparison() {
     let mut world = World::caught_up();
