@@ -33,7 +33,8 @@ pub(super) fn passed_by_log_start(pair: &mut Pair) -> Outcome {
     let copy = pause(pair, ORDERS)?;
     (0..2).try_for_each(|_| topics::append(&pair.source, ORDERS, 0, 10))?;
     topics::delete_below(&pair.source, ORDERS, 25)?;
-    fails_and_recovers(pair, ORDERS, &copy, "10 to 24")
+    // The source still serves the whole batch that holds its log start.
+    fails_and_recovers(pair, ORDERS, &copy, "10 to 19")
 }
 
 /// The source's new leader lacks the last copied batch, and then grows past the end of the copy.
