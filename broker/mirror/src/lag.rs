@@ -13,9 +13,11 @@ impl Topic {
         self.partitions.iter().filter(|partition| self.state != State::Stopped && partition.stop_offset.is_none())
     }
 
-    /// The partitions that are copied, and whose lag is unknown.
+    /// The partitions that are copied, and whose lag in records or in time is unknown.
     pub fn with_unknown_lag(&self) -> impl Iterator<Item = &Partition> {
-        let is_unknown = |partition: &Partition| partition.progress.as_ref().is_none_or(|it| it.lag_records.is_none());
+        let is_unknown = |partition: &Partition| {
+            partition.progress.as_ref().is_none_or(|it| it.lag_records.and(it.lag_ms).is_none())
+        };
         self.unstopped().filter(move |partition| self.is_copied() && is_unknown(partition))
     }
 
@@ -66,6 +68,10 @@ mod tests {
         assert_eq!(lag(topic(State::Mirroring, None, &[Some(0), None])), (None, None, 1));
         assert_eq!(lag(topic(State::Paused, None, &[None])), (None, None, 0));
         assert_eq!(lag(topic(State::Stopping, Some(1), &[None])), (None, None, 0));
+
+        let mut restarted = topic(State::Mirroring, None, &[Some(7)]);
+        restarted.partitions[0].progress.as_mut().unwrap().lag_ms = None;
+        assert_eq!(lag(restarted), (Some(7), None, 1));
     }
 
     #[test]

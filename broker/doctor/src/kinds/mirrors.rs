@@ -23,9 +23,10 @@ kinds! {
     }
     MIRROR_LAG_UNKNOWN "mirror-lag-unknown" Warning {
         title: "The lag of a mirrored topic is unknown",
-        consequence: "The copy may lack any number of records, and a cut-over waits.",
+        consequence: "The copy may lack any number of records, or be any time behind. A cut-over waits.",
         cure: "Check that the partitions have leaders in both clusters, and that the brokers here reach those of the \
-            source. A new topic is unknown until the source has answered.",
+            source. A new topic is unknown until the source has answered. After a restart, the time is unknown \
+            while the copy catches up.",
     }
     MIRROR_BEHIND "mirror-behind" Warning {
         title: "A mirrored topic is more than a minute behind",
