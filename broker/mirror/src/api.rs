@@ -204,6 +204,8 @@ pub struct Group {
     pub has_members: bool,
     /// In how many partitions its offset here is below the one at the source.
     pub partitions_behind: usize,
+    /// In how many it is above: the group has read here, or was reset at the source.
+    pub partitions_ahead: usize,
     /// How long ago the source named its offsets.
     pub age_ms: i64,
 }

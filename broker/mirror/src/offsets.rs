@@ -177,12 +177,13 @@ impl Watch {
         steps
     }
 
-    /// Notes the offset that the group has here after each step. `group` has all but `partitions_behind` and `age_ms`.
+    /// Notes the offset that the group has here after each step. `group` has all but its counts and `age_ms`.
     pub fn confirm(&mut self, mut group: api::Group, steps: &[Step], present: &[Option<Offset>], asked_at: Timestamp) {
         for (step, present) in steps.iter().zip(present) {
             let is_behind = *present < Some(step.source_offset);
             let has_last = step.is_stopped && step.offset.is_some() && *present >= step.offset;
             group.partitions_behind += usize::from(is_behind);
+            group.partitions_ahead += usize::from(*present > Some(step.source_offset));
             if let Some(seen) = self.seen.get_mut(&step.partition) {
                 seen.is_due &= is_behind && !has_last && !group.has_members;
             }
@@ -237,6 +238,15 @@ mod tests {
             assert_eq!(memory.shown()[0].0.partitions_behind, behind);
         }
         assert_eq!(round(&mut memory, 70, STOPPED, Some(7)).1, Some(50));
+    }
+
+    #[test]
+    fn a_reset_at_the_source_is_shown_and_not_copied() {
+        let mut memory = listed();
+        for (offset, ahead) in [(7, 0), (2, 1)] {
+            assert_eq!(round(&mut memory, offset, copying(Some(9)), Some(7)).1, Some(7));
+            assert_eq!(memory.shown()[0].0.partitions_ahead, ahead);
+        }
     }
 
     #[test]

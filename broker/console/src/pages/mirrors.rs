@@ -133,7 +133,7 @@ fn topic_table(topics: &[&Topic]) -> Markup {
             (figure(!is_stopped, topic.lag_records().map(count)))
             (figure(!is_stopped, topic.lag_ms().map(|ms| span(ms as f64))))
             (figure(is_stopped, topic.late_records().map(count)))
-            td {
+            td.wrap {
                 @if let Some(reason) = &topic.reason {
                     (Lines(reason))
                 } @else if let Some((index, trouble)) = topic.troubles().next() {
@@ -156,6 +156,8 @@ fn group_table(groups: &[&Group]) -> Markup {
                     (badge("plain", "has members here"))
                 } @else if group.partitions_behind > 0 {
                     (badge("warn", format!("behind in {}", counted(group.partitions_behind, "partition"))))
+                } @else if group.partitions_ahead > 0 {
+                    (badge("plain", format!("ahead in {}", counted(group.partitions_ahead, "partition"))))
                 } @else {
                     (badge("good", "copied"))
                 }

@@ -67,13 +67,14 @@ fn lines(mirror: &Mirror) -> Vec<String> {
         format!("Topics: {}", if states.is_empty() { "none".to_owned() } else { states.join(", ") }),
     ];
     lines.extend(total_lag(&mirror.topics));
+    lines.extend(unknown_late_writes(&mirror.topics));
 
     let late = rows(&mirror.topics).filter_map(|(topic, partition)| {
         let late = partition.progress.as_ref()?.late_records.filter(|late| *late > 0)?;
         Some(format!("{}-{}: {}", topic.name, partition.index, counted(late as usize, "offset")))
     });
     let mut groups: Vec<&Group> = mirror.groups.iter().collect();
-    groups.sort_by_key(|group| Reverse(group.partitions_behind));
+    groups.sort_by_key(|group| Reverse((group.partitions_behind, group.partitions_ahead)));
     for part in [
         table(&mirror.topics),
         problems(mirror),
@@ -105,6 +106,12 @@ fn total_lag(topics: &[Topic]) -> Option<String> {
             counted(unknown, "partition")
         )),
     }
+}
+
+fn unknown_late_writes(topics: &[Topic]) -> Option<String> {
+    let stopped = rows(topics).filter(|(_, partition)| partition.stop_offset.is_some());
+    let count = stopped.filter(|(_, it)| it.progress.as_ref().is_none_or(|it| it.late_records.is_none())).count();
+    (count > 0).then(|| format!("Late writes at the source: unknown in {}", counted(count, "partition")))
 }
 
 pub(super) fn is_copied((topic, partition): &Row<'_>) -> bool {
@@ -181,10 +188,14 @@ pub(super) fn problems(mirror: &Mirror) -> Vec<String> {
     [section("Failed topics:", failed), section("Troubles:", troubles)].concat()
 }
 
-fn group(group: &Group) -> String {
+pub(super) fn group(group: &Group) -> String {
     let kind = if group.is_share_group { " (share group)" } else { "" };
     let state = match (group.has_members, group.partitions_behind) {
         (true, _) => "has members here, so its offsets are not copied".to_owned(),
+        (false, 0) if group.partitions_ahead > 0 => format!(
+            "is ahead of the source in {}: it has read here, or was reset at the source",
+            counted(group.partitions_ahead, "partition")
+        ),
         (false, 0) => format!("has the source's offsets of {} s ago", seconds(group.age_ms)),
         (false, behind) => format!("is behind the source in {}", counted(behind, "partition")),
     };
@@ -219,6 +230,20 @@ mod tests {
         assert_eq!(lines[5], "t     0         MIRRORING 17         5       12      1.2");
         assert_eq!(lines[6], "t     1         MIRRORING unknown    unknown unknown unknown");
         assert_eq!(total_lag(&mirror(vec![None]).topics).unwrap(), "Lag: unknown");
+    }
+
+    #[test]
+    fn a_silent_source_may_have_late_writes() {
+        let mut topics = mirror(vec![Some(Progress { late_records: Some(0), ..behind(0) }), Some(behind(0))]).topics;
+        topics[0].partitions[0].stop_offset = Some(5);
+        assert_eq!(unknown_late_writes(&topics), None);
+        topics[0].partitions[1].stop_offset = Some(5);
+        assert_eq!(unknown_late_writes(&topics).unwrap(), "Late writes at the source: unknown in 1 partition");
+    }
+
+    #[test]
+    fn a_group_that_is_ahead_does_not_have_the_offsets_of_the_source() {
+        assert!(group(&Group { partitions_ahead: 1, ..Group::default() }).contains("is ahead of the source"));
     }
 
     #[test]

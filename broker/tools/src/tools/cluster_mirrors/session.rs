@@ -20,7 +20,9 @@ pub(super) struct Patterns {
 
 impl Patterns {
     pub(super) fn new(texts: Vec<&str>) -> Result<Self, Error> {
-        let compiled = texts.iter().copied().map(Pattern::new).collect::<Result<_, _>>()?;
+        let compiled = texts.iter().copied().map(Pattern::new).collect::<Result<Vec<_>, _>>();
+        let hint = "Topics are chosen by a regular expression, such as 'orders.*'";
+        let compiled = compiled.map_err(|error| Error { message: format!("{hint}: {}", error.message), ..error })?;
         Ok(Self { texts: texts.into_iter().map(str::to_owned).collect(), compiled })
     }
 
@@ -103,7 +105,7 @@ impl Session<'_> {
     }
 
     pub(super) fn no_topics(&self) -> Error {
-        refusal(format!("The mirror {} has no such topic: {}", self.name(), self.topics.texts.join(" ")))
+        refusal(format!("The mirror {} has no topic that matches {}", self.name(), self.topics.texts.join(" ")))
     }
 }
 

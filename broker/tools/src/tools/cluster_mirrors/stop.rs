@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use milena_client::{
     Error,
-    mirrors::{Change, Mirror, State, Topic, Transaction},
+    mirrors::{Change, State, Topic, Transaction},
 };
 use milena_mirror::cutover::{CutOver, Step, ending};
 use tokio::time::{Instant, sleep};
@@ -88,7 +88,6 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     let mirror = session.mirror().await?;
     // A matching topic that could not begin is left at the source.
     session.say(problems(&mirror));
-    session.say(warnings(&mirror));
 
     let (mut cut_over, mut waiting, began) = (CutOver::default(), Waiting::default(), Instant::now());
     let now_ms = || began.elapsed().as_millis() as i64;
@@ -108,6 +107,8 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
         };
         if is_taken {
             if step == Step::Stop {
+                // The refresh may have found new topics, and the fence must cover them.
+                session.say(warnings(servers(&mirror), &topics));
                 session.say([
                     "The topics are STOPPING. Restart their producers with this cluster's address now.".to_owned()
                 ]);
@@ -117,10 +118,10 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
             && step == Step::Refresh
             && topics.iter().all(|it| it.state != State::Stopping)
         {
-            let source = servers(&mirror);
-            return Err(refusal(format!(
-                "The cut-over has not begun, because the mirror cannot read all of {source}. --force needs no source."
-            )));
+            return Err(refusal(
+                "The cut-over has not begun. Correct the cause above, and run --stop again. \
+                 If the source is gone for good, add --force.",
+            ));
         }
     };
     session.say([format!("Stopped {}. They take writes here.", counted(count, "topic"))]);
@@ -138,10 +139,10 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Adds a line if a partition gets no answer of the source.
+/// Adds a line if a partition gets no answer of the source. A new partition has not asked yet.
 fn with_way_out(mut lines: Vec<String>, topics: &[Topic]) -> Vec<String> {
     let mut reported = rows(topics).filter(is_copied).filter_map(|(_, partition)| partition.progress.as_ref());
-    if reported.any(|progress| progress.lag_records.is_none()) {
+    if reported.any(|it| it.lag_records.is_none() && (it.source_end.is_some() || it.trouble.is_some())) {
         lines.push("If the source is gone for good, run --stop --force. That loses what is not copied yet.".to_owned());
     }
     lines
@@ -160,15 +161,15 @@ fn given_up(reason: &str, topics: &[Topic]) -> Error {
 }
 
 /// What an operator must know before the topics take writes.
-fn warnings(mirror: &Mirror) -> Vec<String> {
-    let open: Vec<&Topic> = mirror.topics.iter().filter(|topic| topic.state != State::Stopped).collect();
+fn warnings(source: &str, topics: &[Topic]) -> Vec<String> {
+    let open: Vec<&Topic> = topics.iter().filter(|topic| topic.state != State::Stopped).collect();
     if open.is_empty() {
         return Vec::new();
     }
     let quoted = |word: &str| format!("'{}'", word.replace('\'', "'\\''"));
     let topics: Vec<String> =
         open.iter().take(FENCED_TOPICS_MAX).map(|it| format!("--topic {}", quoted(&it.name))).collect();
-    let (source, topics) = (quoted(servers(mirror)), topics.join(" "));
+    let (source, topics) = (quoted(source), topics.join(" "));
     let mut lines = vec![
         "Only an ACL keeps producers from writing to the source. The mirror does not copy this one:".to_owned(),
         format!(
@@ -194,7 +195,7 @@ pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
     if mirror.topics.is_empty() {
         return Err(session.no_topics());
     }
-    session.say(warnings(&mirror));
+    session.say(warnings(servers(&mirror), &mirror.topics));
     session.say(section("The last known lag:", last_lag(&mirror.topics)));
     while !waiting.change(session, Change::Force).await? {}
 
@@ -297,10 +298,12 @@ mod tests {
 
     #[test]
     fn a_wait_for_a_silent_source_names_the_way_out() {
-        let lines = |lag_records| {
-            with_way_out(Vec::new(), &topics([Some(Progress { lag_records, ..Progress::default() }), None, None]))
+        let lines = |source_end, lag_records| {
+            let progress = Progress { source_end, lag_records, ..Progress::default() };
+            with_way_out(Vec::new(), &topics([Some(progress), None, None]))
         };
-        assert!(lines(None)[0].contains("--force") && lines(Some(3)).is_empty());
+        assert!(lines(Some(3), None)[0].contains("--force"));
+        assert!(lines(Some(3), Some(3)).is_empty() && lines(None, None).is_empty());
     }
 
     #[test]

@@ -22,7 +22,10 @@ use milena_mirror::verify::{Bounds, Finding};
 use milena_protocol::kafka_uuid;
 use tokio::time::{Instant, sleep};
 
-use super::session::{Session, counted, may_pass, printable, refusal, section};
+use super::{
+    describe,
+    session::{Session, counted, may_pass, printable, refusal, section},
+};
 use metadata::{Comparison, Findings};
 use partition::{Job, Sides};
 use reader::Side;
@@ -31,6 +34,8 @@ use reader::Side;
 const WORKERS: usize = 8;
 /// The most partitions in one ListOffsets request.
 const PARTITIONS_PER_REQUEST: usize = 500;
+/// The most topics that one note names.
+const NAMES_MAX: usize = 20;
 /// How long the command waits for a copy that does not advance.
 const STANDSTILL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -41,6 +46,8 @@ pub(super) async fn run(session: &mut Session<'_>, config: Option<BTreeMap<Strin
     let mut findings = Findings::new();
     let at_source = Box::pin(source.operation("listTopics", async |client| client.topics(None, false).await)).await?;
     let topics = select(session, &mirror, &at_source, &mut findings)?;
+    let selected = at_source.keys().map(String::as_str).filter(|name| session.topics.matches(name));
+    findings.extend(not_compared(&mirror, selected));
 
     let mut copy = session.client.fork();
     let mut comparison = Comparison::new(&mirror, &mut source, &mut copy, &mut findings)?;
@@ -138,6 +145,23 @@ fn select<'a>(
         }
     }
     if topics.is_empty() && findings.is_empty() { Err(session.no_topics()) } else { Ok(topics) }
+}
+
+/// Notes on the `selected` topics of the source that the mirror lacks, and on groups that are ahead.
+fn not_compared<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) -> Findings {
+    let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
+    let lacking: Vec<&str> = selected.filter(|name| !name.starts_with("__") && !mirrored.contains(name)).collect();
+    let mut notes = Findings::new();
+    if !lacking.is_empty() {
+        let more = if lacking.len() > NAMES_MAX { " and others" } else { "" };
+        let names = lacking[..lacking.len().min(NAMES_MAX)].join(", ");
+        let text = format!("not mirrored, or not yet: {names}{more}");
+        notes.push((format!("{} of the source", counted(lacking.len(), "topic")), Finding::Note(text)));
+    }
+
+    let ahead = mirror.groups.iter().filter(|group| !group.has_members && group.partitions_ahead > 0);
+    notes.extend(ahead.map(|group| ("groups".to_owned(), Finding::Note(describe::group(group)))));
+    notes
 }
 
 /// Fixes the bounds of each partition that both clusters have.
@@ -290,6 +314,14 @@ mod tests {
         let is_success = |finding| report(vec![("t-0".to_owned(), finding)]).1.is_ok();
         assert!(is_success(Finding::Note(String::new())));
         assert!(!is_success(Finding::Unknown(String::new())) && !is_success(Finding::Different(String::new())));
+    }
+
+    #[test]
+    fn a_topic_that_is_not_mirrored_is_named() {
+        let mirror = Mirror { topics: vec![Topic { name: "a".to_owned(), ..Topic::default() }], ..Mirror::default() };
+        assert!(not_compared(&mirror, ["a", "__consumer_offsets"].into_iter()).is_empty());
+        let (lines, _) = report(not_compared(&mirror, ["a", "b"].into_iter()));
+        assert_eq!(lines[1], "  1 topic of the source: not mirrored, or not yet: b");
     }
 
     #[test]
