@@ -1,5 +1,7 @@
 //! What each answer of the source means for the copy.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_metadata::mirror::Reached;
@@ -37,6 +39,8 @@ pub enum Answer {
         start: Offset,
         /// Its high watermark.
         end: Offset,
+        /// Its log end offset, if it was asked and has told.
+        log_end: Option<Offset>,
     },
     /// An error code.
     Refused(i16),
@@ -89,8 +93,8 @@ impl PartitionCopy {
                     None
                 });
             }
-            (Answer::Bounds { start, end }, None) if start >= 0 && end >= 0 => {
-                self.on_bounds(ask, start, end, local, now);
+            (Answer::Bounds { start, end, log_end }, None) if start >= 0 && end >= 0 => {
+                self.on_bounds(ask, start..end, log_end, local, now);
             }
             (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.diverge(ask, format!(
                 "the source has lost records of its leader epoch {} that this cluster has: the logs part at offset {} or before, and the copy ends at {}",
@@ -282,7 +286,8 @@ impl PartitionCopy {
         }))
     }
 
-    fn on_bounds(&mut self, ask: &Ask, start: Offset, end: Offset, local: Local, now: Now) {
+    fn on_bounds(&mut self, ask: &Ask, bounds: Range<Offset>, log_end: Option<Offset>, local: Local, now: Now) {
+        let Range { start, end } = bounds;
         self.lag.on_certain_end(end);
         let Phase::Locating { refused } = self.phase else {
             // The partition has a stop offset.
@@ -311,10 +316,19 @@ impl PartitionCopy {
         } else if refused.is_some() {
             // The source has deleted the batch to compare, and nothing behind it.
             self.checked = Some(ask.route);
-        } else if self.may_end_at(end, ask, local) {
-            self.enter(Phase::Complete(end));
-        } else {
+        } else if !self.may_end_at(end, ask, local) {
             self.rests_until_ms = now.steady_ms + PAUSE_MIN_MS;
+        } else if let Some(log_end) = log_end.filter(|log_end| *log_end > end) {
+            // The source has acknowledged these records if their producer uses acks=1.
+            let last = log_end - 1;
+            let trouble = format!(
+                "the source has not committed the offsets {end} to {last}: start its missing replicas, or lower its \
+                 min.insync.replicas"
+            );
+            self.enter(Phase::Locating { refused: None });
+            self.rest(trouble, now);
+        } else {
+            self.enter(Phase::Complete(end));
         }
     }
 

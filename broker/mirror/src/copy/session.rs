@@ -25,6 +25,8 @@ const LAST_EPOCH_VERSION: i16 = 12;
 const PARTITION_BYTES_MIN: i32 = (1 << 20) + 4096;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+/// The replica id to which ListOffsets names the log end offset. It needs only a consumer's rights.
+const DEBUGGING: BrokerId = BrokerId(-2);
 
 /// The question of one partition.
 #[derive(Debug, Clone)]
@@ -224,13 +226,25 @@ impl Wanted {
         })
     }
 
-    /// The answer for each question, from the answers to those requests.
-    pub fn bounds(wanted: &[Self], starts: &ListOffsetsResponse, ends: &ListOffsetsResponse) -> Vec<Answer> {
-        let (starts, ends) = (offsets(starts), offsets(ends));
+    /// The ListOffsets that asks for the log end offsets.
+    pub fn log_ends_request(wanted: &[Self], version: i16) -> ListOffsetsRequest {
+        let [_, ends] = Self::bounds_requests(wanted, version);
+        ends.with_replica_id(DEBUGGING)
+    }
+
+    /// The answer for each question, from the answers to those requests. A source may refuse to name its log ends.
+    pub fn bounds(
+        wanted: &[Self],
+        starts: &ListOffsetsResponse,
+        ends: &ListOffsetsResponse,
+        log_ends: &ListOffsetsResponse,
+    ) -> Vec<Answer> {
+        let (starts, ends, log_ends) = (offsets(starts), offsets(ends), offsets(log_ends));
         let answer = |it: &Self| {
             let key = (&*it.name.topic, it.name.partition);
+            let log_end = log_ends.get(&key).copied().and_then(Result::ok);
             match starts.get(&key).copied().zip(ends.get(&key).copied()) {
-                Some((Ok(start), Ok(end))) => Answer::Bounds { start, end },
+                Some((Ok(start), Ok(end))) => Answer::Bounds { start, end, log_end },
                 Some((Err(code), _) | (_, Err(code))) => Answer::Refused(code),
                 None => Answer::Broken("the source's answer to ListOffsets lacks the partition".to_owned()),
             }

@@ -84,6 +84,8 @@ struct World {
     epoch_ends: Vec<(i32, Offset)>,
     /// The high watermark of a leader that does not know the true one yet.
     lower_end: Option<Offset>,
+    /// The source's log end offset, if it tells that.
+    log_end: Option<Offset>,
     /// Replaces the Metadata of the source's three brokers. A missing one does not answer.
     listings: Option<Vec<Listing>>,
     /// Replaces the answers to Fetch and ListOffsets.
@@ -108,6 +110,7 @@ impl World {
             route: Route { topic_id: SOURCE_ID, leader: 1, leader_epoch: 3 },
             epoch_ends: Vec::new(),
             lower_end: None,
+            log_end: None,
             listings: None,
             answer: None,
             findings: Vec::new(),
@@ -190,7 +193,11 @@ impl World {
         }
         let Some(fetch) = ask.fetch else {
             let refusal = Answer::Refused(ResponseError::OffsetNotAvailable.code());
-            return if self.lower_end.is_some() { refusal } else { Answer::Bounds { start, end } };
+            return if self.lower_end.is_some() {
+                refusal
+            } else {
+                Answer::Bounds { start, end, log_end: self.log_end }
+            };
         };
         let ends_early = |(epoch, end): &&(i32, Offset)| *epoch == fetch.last_fetched_epoch && *end < fetch.offset;
         if let Some((_, end)) = self.epoch_ends.iter().find(ends_early).filter(|_| fetch.offset >= start) {

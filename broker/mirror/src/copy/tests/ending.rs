@@ -33,6 +33,18 @@ fn the_end_waits_for_records_transactions_and_followers() {
 }
 
 #[test]
+fn the_end_waits_for_records_that_the_source_has_not_committed() {
+    let mut world = World::caught_up();
+    world.log_end = Some(30);
+    world.set(MirrorState::Ending);
+    assert_eq!(stop_offset(&mut world), None);
+    assert!(world.progress().trouble.unwrap().contains("has not committed the offsets 20 to 29"));
+
+    world.source.push(batch(20, 30, 3));
+    assert_eq!(stop_offset(&mut world), Some(30));
+}
+
+#[test]
 fn the_end_is_not_the_early_high_watermark_of_a_new_leader() {
     let mut world = World::caught_up();
     world.source.push(batch(20, 30, 3));

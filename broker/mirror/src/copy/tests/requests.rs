@@ -100,6 +100,8 @@ fn requests_fit_every_version_and_name_topics_without_an_id() {
             assert_eq!(request.replica_id, BrokerId(-1));
             request.encode(&mut bytes::BytesMut::new(), version).unwrap();
         }
+        let request = Wanted::log_ends_request(&[wanted(0, 9)], version);
+        assert_eq!((request.replica_id, request.topics[0].partitions[0].timestamp), (BrokerId(-2), -1));
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
+use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
 use milena_mirror::copy::{Answer, Limits, Session, Wanted};
 use milena_replica::process_memory::memory_of_this_process;
 use parking_lot::Mutex;
@@ -223,12 +223,20 @@ impl Fetcher {
     async fn ask_bounds(&mut self, questions: &Questions<'_>) -> Result<(), SourceError> {
         let mut connection = self.connect().await?;
         let version = connection.version::<ListOffsetsRequest>()?;
+        let is_ending = questions.partitions.iter().any(|led| led.copy.lock().is_ending());
+        let log_ends = if is_ending {
+            let request = Wanted::log_ends_request(&questions.wanted, version);
+            Box::pin(connection.ask(&request, version)).await?
+        } else {
+            ListOffsetsResponse::default()
+        };
         let [starts, ends] = Wanted::bounds_requests(&questions.wanted, version);
         let starts = Box::pin(connection.ask(&starts, version)).await?;
         let ends = Box::pin(connection.ask(&ends, version)).await?;
         (self.connection, self.has_warned) = (Some(connection), false);
 
-        self.hand_over(questions, Wanted::bounds(&questions.wanted, &starts, &ends).into_iter().map(Some).collect());
+        let answers = Wanted::bounds(&questions.wanted, &starts, &ends, &log_ends);
+        self.hand_over(questions, answers.into_iter().map(Some).collect());
         throttle(ends.throttle_time_ms).await;
         Ok(())
     }
