@@ -47,7 +47,7 @@ pub struct DamagedLog {
     pub dir: PathBuf,
     /// The log had at least this end offset, according to the checkpoints.
     pub known_end_offset: Offset,
-    /// Whether the log has been compacted. Holes between its segments are then no damage.
+    /// Whether the log has been compacted. Holes between its batches are then no damage.
     pub is_compacted: bool,
 }
 
@@ -124,8 +124,8 @@ impl DamagedLog {
         let end = Run { bytes: len..len, offsets: end_offset..end_offset, batches: 0, begins_with_old_message: false };
         for run in runs.iter().chain([&end]) {
             let (bytes, offsets) = (position..run.bytes.start, offset..run.offsets.start.max(offset));
-            // Any log may have a gap before a batch: followers and mirrors copy those of a compacted log.
-            let may_be_hole = run.batches > 0 || (self.is_compacted && next_base.is_some());
+            let is_log_end = next_base.is_none() && run.batches == 0;
+            let may_be_hole = run.begins_with_old_message || (self.is_compacted && !is_log_end);
             if !bytes.is_empty() || !(offsets.is_empty() || may_be_hole) {
                 losses.push(Loss { path: path.clone(), bytes, offsets, stays_hole: run.begins_with_old_message });
             }

@@ -9,7 +9,6 @@ use milena_protocol::record_batch::{set_base_offset, set_leader_epoch};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{LeaderEpoch, Offset, ProducerId};
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::repair::DamagedLog;
 use milena_storage::{AppendError, Disk as _, Log, LogConfig, MirrorPhase, Reason, Replicated, SimDisk, snapshot};
 
 use crate::support::*;
@@ -104,9 +103,6 @@ fn gaps_are_no_damage_without_compaction() {
         let log = opener(&disk, mirror).open();
         assert_eq!(values(&log).into_iter().map(|(offset, _)| offset).collect::<Vec<_>>(), offsets);
     }
-    let dir = Opener::sim(&disk).dir;
-    let log = DamagedLog { disk: Arc::new(disk), dir, known_end_offset: 9_001, is_compacted: false };
-    assert_eq!(log.inspect().unwrap().losses().count(), 0);
 }
 
 #[test]

@@ -207,20 +207,18 @@ fn the_offsets_of_a_missing_or_shortened_segment_are_not_used_again() {
 }
 
 #[test]
-fn a_gap_before_a_batch_is_no_damage_and_neither_are_the_holes_of_a_compacted_log() {
+fn the_holes_of_a_compacted_log_are_no_damage() {
     let written = write("p p p p p p");
-    assert_ne!(written.batches[3].0, written.batches[4].0, "the fourth batch ends its segment");
-    for (path, range, _) in [&written.batches[3], &written.batches[1]] {
-        let mut bytes = written.disk.bytes(path).unwrap();
-        bytes.drain(range.clone());
-        written.disk.set_bytes(path, &bytes);
-    }
+    let (path, range, _) = &written.batches[1];
+    let mut bytes = written.disk.bytes(path).unwrap();
+    bytes.drain(range.clone());
+    written.disk.set_bytes(path, &bytes);
     let lost = |is_compacted| {
         let (disk, dir) = (Arc::new(written.disk.clone()), opener(&written.disk).dir);
         let repair = DamagedLog { disk, dir, known_end_offset: 12, is_compacted }.inspect().unwrap();
         repair.losses().map(|loss| (loss.offsets.start, loss.offsets.end)).collect::<Vec<_>>()
     };
-    assert_eq!([lost(false), lost(true)], [vec![(6, 8)], vec![]]);
+    assert_eq!([lost(false), lost(true)], [vec![(2, 4)], vec![]]);
 }
 
 #[test]
