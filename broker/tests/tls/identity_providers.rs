@@ -1,4 +1,4 @@
-//! Fetches keys over HTTPS from identity providers that are set up as the usual guides say.
+//! Fetches keys and tokens over HTTPS from identity providers that are set up as the usual guides say.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use milena::config::{Sources, load};
 use milena::sasl::Sasl;
 use milena_tls::{Configs, Settings};
 
-use super::node::STORES;
+use super::node::{MUTUAL, STORES, granting, nodes};
 
 const JWKS: &str = include_str!("../../../compat-tests/oauth/jwks.json");
 const OK: &str = "200 OK";
@@ -27,6 +27,10 @@ fn pairs(keys: &str) -> impl Iterator<Item = (String, String)> {
 
 /// Starts a provider that answers every request with this status and the keys. Returns its port.
 fn provider(keys: &str, status: &'static str) -> u16 {
+    provider_of(JWKS, keys, status)
+}
+
+fn provider_of(body: &'static str, keys: &str, status: &'static str) -> u16 {
     let tls = Configs::load(&Settings::read(&pairs(keys).collect()).unwrap()).unwrap().server;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -35,7 +39,7 @@ fn provider(keys: &str, status: &'static str) -> u16 {
             let connection = rustls::ServerConnection::new(Arc::clone(&tls)).unwrap();
             let mut stream = rustls::StreamOwned::new(connection, socket.unwrap());
             if BufReader::new(&mut stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
-                let answer = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{JWKS}", JWKS.len());
+                let answer = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
                 stream.write_all(answer.as_bytes()).unwrap();
             }
             // Closing with unread bytes would reset the connection, and the client could lose the alert.
@@ -90,6 +94,32 @@ fn a_provider_gets_the_client_certificate_of_the_login_module() {
     let port = provider(&(store("keystore", "broker.pem") + &trust + " ssl.client.auth=required"), OK);
     fails(fetch(port, &trust), "CertificateRequired");
     fetch(port, &(trust + &store("keystore", "alice.pem"))).unwrap();
+}
+
+#[test]
+fn a_mirror_logs_in_with_the_token_of_a_provider() {
+    const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearer";
+    // {"alg":"none"} and {"sub":"ann","exp":9999999999}
+    const ANSWER: &str = r#"{"access_token":"eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4iLCJleHAiOjk5OTk5OTk5OTl9."}"#;
+    let url = format!("https://localhost:{}/token", provider_of(ANSWER, &store("keystore", "broker.pem"), OK));
+    let ([mut source], [mut copy]) = (nodes(), nodes());
+    source.start(&[&format!(
+        "listener.security.protocol.map=BROKER:SASL_PLAINTEXT,CONTROLLER:SSL | sasl.enabled.mechanisms=OAUTHBEARER | \
+         sasl.mechanism.inter.broker.protocol=OAUTHBEARER | listener.name.broker.oauthbearer.sasl.jaas.config=\
+         {OAUTH}LoginModule required unsecuredLoginStringClaim_sub=broker; | \
+         listener.name.broker.oauthbearer.sasl.server.callback.handler.class=\
+         org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"
+    )]);
+    copy.variables.push(("KAFKA_OPTS", format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}")));
+    copy.start(&[MUTUAL, &granting(STORES)]).serves();
+    source.serves();
+
+    let login = format!(
+        "sasl.mechanism=OAUTHBEARER | sasl.login.callback.handler.class={OAUTH}LoginCallbackHandler | \
+         sasl.oauthbearer.token.endpoint.url={url} | sasl.jaas.config={OAUTH}LoginModule required clientId=ann \
+         clientSecret=pencil ssl.truststore.type=PEM ssl.truststore.location='{STORES}/ca.pem';"
+    );
+    copy.create_mirror(&source, &login).unwrap();
 }
 
 #[test]

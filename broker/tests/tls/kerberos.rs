@@ -1,4 +1,4 @@
-//! GSSAPI with a real KDC: for Java, librdkafka, kafka-python, our tools, and between nodes.
+//! GSSAPI with a real KDC: for Java, librdkafka, kafka-python, our tools, mirrors, and between nodes.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 
 use super::cluster::{SASL, login};
 use super::kdc::{Kdc, tools};
-use super::node::{AUTHORIZER, Node, PATIENCE, fails, milena, nodes, printed, until};
+use super::node::{ADMIN, AUTHORIZER, MUTUAL, Node, PATIENCE, fails, granting, milena, nodes, printed, until};
 
 const REFUSED: &str = "invalid credentials with SASL mechanism GSSAPI";
 const FROM_CACHE: &str = "sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true;";
@@ -141,6 +141,22 @@ fn a_key_counts_whatever_its_version_and_a_weak_one_only_if_it_is_allowed() {
     node.logs("the ticket uses RC4 or DES");
     kdc.configure("rdns", "allow_weak_crypto = true\nrdns");
     list().unwrap();
+}
+
+#[test]
+#[ignore = "needs MILENA_TOOLS"]
+fn a_mirror_logs_in_with_a_keytab_that_the_broker_grants() {
+    let kdc = Kdc::start(&["Ann"]);
+    let ([source], ann) = (start(&kdc, ""), kdc.jaas("Ann", "Ann"));
+    tool(&kdc, &source.broker, &ann, "console-producer --topic t --sync --message-send-max-retries 1000").unwrap();
+
+    let [mut copy] = nodes();
+    copy.variables = kdc.variables();
+    copy.start(&[MUTUAL, &granting(&kdc.path(""))]).serves();
+    copy.create_mirror(&source, &format!("sasl.kerberos.service.name=kafka | {ann}")).unwrap();
+    copy.tool(ADMIN, "cluster-mirrors --mirror old --start --topics t").unwrap();
+    let read = "console-consumer --topic t --partition 0 --offset earliest --max-messages 1 --timeout-ms 60000";
+    assert_eq!(copy.tool(ADMIN, read).unwrap(), "record\n");
 }
 
 /// The system's hosts give 127.0.0.1 the name `localhost`.

@@ -107,12 +107,28 @@ impl Node {
         tool(&format!("--bootstrap-server={}", self.broker), client, line, "")
     }
 
+    /// Creates the mirror `old`, which logs in with these SASL keys.
+    pub(crate) fn create_mirror(&self, source: &Self, login: &str) -> Result<String, String> {
+        let file = self.dir.path().join("mirror.properties");
+        let keys = format!("bootstrap.servers={} | security.protocol=SASL_PLAINTEXT | {login}", source.broker);
+        fs::write(&file, keys.replace(" | ", "\n")).unwrap();
+        self.tool(ADMIN, &format!("cluster-mirrors --mirror old --create --mirror-config {}", file.display()))
+    }
+
     /// Asks on the controller's listener who leads the quorum.
     pub(crate) fn leader(&self, client: &str) -> Result<usize, String> {
         let at = format!("--bootstrap-controller={}", self.controller);
         let status = tool(&at, client, "metadata-quorum describe --status", "")?;
         Ok(status.split_whitespace().skip_while(|word| *word != "LeaderId:").nth(1).unwrap().parse().unwrap())
     }
+}
+
+/// The settings of a node that lets mirrors read a directory.
+pub(crate) fn granting(dir: &str) -> String {
+    format!(
+        "config.providers=dir | config.providers.dir.class=DirectoryConfigProvider | \
+         config.providers.dir.param.allow.mirrors=true | config.providers.dir.param.allowed.paths={dir}"
+    )
 }
 
 /// The standard output of a tool with these client properties, or everything that it printed if it failed.
