@@ -236,7 +236,7 @@ impl Source {
         step: Step,
     ) -> Result<MetadataResponse, SourceError> {
         let version = open.connection.version::<MetadataRequest>(i16::MAX);
-        let version = version.map_err(|error| open.peer.failed(step, &error))?;
+        let version = version.map_err(|_| open.peer.of_controller())?;
         // Before this version, asking for a topic may create it.
         if version < 4 {
             return Err(open.peer.refused("is too old: a source must be Kafka 2.8 or newer"));

@@ -78,6 +78,10 @@ impl Peer {
         self.refused(&format!("has the cluster id {found}, but the mirror follows {expected}: check {key}"))
     }
 
+    pub(super) fn of_controller(&self) -> SourceError {
+        self.refused(&format!("does not serve Metadata, so it may be the port of a controller: check {}", self.key()))
+    }
+
     pub(super) fn failed(&self, step: Step, error: &RequestError) -> SourceError {
         let what = match error {
             RequestError::Broken(cause) => match refusal(cause) {

@@ -35,10 +35,13 @@ struct Server {
     /// With a password it speaks SASL, and accepts a message that contains it.
     password: Option<&'static str>,
     session_lifetime_ms: i64,
+    /// A controller does not serve Metadata.
+    is_controller: bool,
 }
 
-const WITH_TLS: Server = Server { keystore: Some("broker.pem"), password: None, session_lifetime_ms: 0 };
-const WITH_SASL: Server = Server { keystore: None, password: Some("pencil"), session_lifetime_ms: 0 };
+const WITH_TLS: Server = Server { keystore: Some("broker.pem"), password: None, ..WITH_SASL };
+const WITH_SASL: Server =
+    Server { keystore: None, password: Some("pencil"), session_lifetime_ms: 0, is_controller: false };
 
 impl Server {
     /// Returns `bootstrap.servers`, and the count of connections. It serves until the runtime ends.
@@ -83,7 +86,7 @@ impl Server {
             18 => {
                 let is_misrouted = ApiVersionsRequest::from_body(&body, version).ok()?.is_misrouted("old", 1);
                 let code = if is_misrouted { ResponseError::RebootstrapRequired.code() } else { 0 };
-                let apis = [(3, 12), (17, 1), (18, 5), (36, 2)];
+                let apis = [(if self.is_controller { 55 } else { 3 }, 12), (17, 1), (18, 5), (36, 2)];
                 let apis = apis.map(|(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max));
                 let response = ApiVersionsResponse::default().with_error_code(code).with_api_keys(apis.into());
                 response.encode(&mut answer, version.min(4))
@@ -170,6 +173,7 @@ async fn each_failure_names_its_cure_and_no_secret() {
         (Server { keystore: Some("foreign.pem"), ..open }, trusting, "ssl.truststore.location must have"),
         (WITH_SASL, String::new(), "set security.protocol to SASL_PLAINTEXT"),
         (open, PLAIN.to_owned(), "if that port has no SASL"),
+        (Server { is_controller: true, ..open }, String::new(), "port of a controller: check bootstrap.servers"),
         (WITH_SASL, format!("{PLAIN} | sasl.mechanism=SCRAM-SHA-256"), "correct sasl.mechanism"),
         (Server { password: Some("other"), ..open }, PLAIN.to_owned(), "(Access denied): check the credentials"),
     ] {
