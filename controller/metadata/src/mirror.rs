@@ -7,6 +7,8 @@ use uuid::Uuid;
 
 /// The reason in [`MirrorOutcome::refused`] for what did not fit into one operation. The same change goes on with it.
 pub const NEXT_BATCH: &str = "It did not fit into one change of the metadata, and follows with the next.";
+/// Why every change of a mirror is refused below `milena.version` 4.
+pub const UPGRADE_FIRST: &str = "Mirrors need milena.version 4. Upgrade all nodes, then run \"kafka-features.sh upgrade --feature milena.version=4\".";
 
 /// The keys of a mirror. They may hold passwords, so `Debug` shows only their names.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::validate_topic_name;
-use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState};
+use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState, UPGRADE_FIRST};
 use milena_mirror::api::{Change, Trouble};
 use milena_mirror::selection::{self, Mirrored, Selection};
 use milena_mirror::settings::Settings;
@@ -49,6 +49,18 @@ impl Refusal {
 pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     validate_topic_name(name)
         .map_err(|_| Refusal::invalid("the name of a mirror has 1 to 249 ASCII letters, digits, '.', '_' and '-'"))
+}
+
+/// The controller checks this too, but one of an earlier release cannot read the change, and never answers it.
+pub(crate) async fn check_version(node: &Node) -> Result<(), Refusal> {
+    if !node.image().features.allows_mirrors() {
+        admin::catch_up(node).await.map_err(Refusal::no_controller)?;
+    }
+    if node.image().features.allows_mirrors() {
+        Ok(())
+    } else {
+        Err(Refusal::new(ResponseError::UnsupportedVersion, UPGRADE_FIRST))
+    }
 }
 
 pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), Refusal> {

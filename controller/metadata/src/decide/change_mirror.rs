@@ -15,7 +15,9 @@ use super::answer::ApiError;
 use super::topic_name::{shown, validate_topic_name};
 use super::{Context, Decision, Response};
 use crate::image::{MetadataImage, TopicImage};
-use crate::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorOutcome, MirrorState, Rule};
+use crate::mirror::{
+    ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorOutcome, MirrorState, Rule, UPGRADE_FIRST,
+};
 use crate::record::{MirrorRecord, PartitionChangeRecord, Record};
 
 /// Maximum size of a mirror's keys and values. They may contain a keystore and a truststore.
@@ -78,9 +80,7 @@ impl Draft {
 fn change(context: &Context<'_>, draft: &mut Draft, request: ChangeMirror) -> Result<(), ApiError> {
     let ChangeMirror { mirror: name, change } = request;
     if !context.image.features.allows_mirrors() {
-        let message = "Mirrors need milena.version 4. Upgrade all nodes, then run \
-                       \"kafka-features.sh upgrade --feature milena.version=4\".";
-        return Err(ApiError::new(ResponseError::UnsupportedVersion, message));
+        return Err(ApiError::new(ResponseError::UnsupportedVersion, UPGRADE_FIRST));
     }
     let Some(mirror) = context.image.mirrors.get(&name) else {
         return match change {

@@ -57,6 +57,7 @@ fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, Refusal> {
 /// Returns the topics of the answer.
 async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>, Refusal> {
     let (node, mut topics) = (context.node, Vec::new());
+    operations::check_version(node).await?;
     let (mirror, what) = match request {
         Request::CreateClusterMirror { mirror, config } => {
             let what = format!("created it with {}", servers(&config));
