@@ -2,7 +2,7 @@
 //!
 //! * An ACL that would reach a topic of this cluster's own is narrowed to one literal ACL for each mirrored topic. Groups and
 //!   transactional ids cannot be told apart in this way, so theirs are held back. `mirror.acl.include` lifts both precautions.
-//! * The ACLs of a topic stay as they are from the end of its cut-over on.
+//! * A topic keeps its permissions from the end of its cut-over on. The copy of a deleted topic keeps the ACLs that close it.
 //! * No ALLOW is copied without the DENYs that restrict it.
 //! * A DENY of Write to everybody that appears after the copy of a topic has begun is the fence of the cut-over, and is not copied.
 
@@ -28,10 +28,16 @@ pub struct Here<'a> {
     pub mirrored: BTreeSet<&'a str>,
     /// The topics that the mirror is about to create.
     pub new: BTreeSet<&'a str>,
+    /// The mirrored topics that the source has deleted or created again, or hides from the mirror's user.
+    pub lost: BTreeSet<&'a str>,
     /// The mirror's topics whose cut-over cannot be undone.
     pub ended: BTreeSet<&'a str>,
     /// All ACLs.
     pub acls: BTreeSet<&'a Acl>,
+    /// The ACLs that the mirror has copied.
+    pub copied: BTreeSet<&'a Acl>,
+    /// `allow.everyone.if.no.acl.found`: an ALLOW then closes its topic to all other users.
+    pub allows_everyone: bool,
     /// Whether the host of an ACL may be a network.
     pub takes_networks: bool,
 }
@@ -105,8 +111,7 @@ pub fn decide(source: &[Acl], settings: &Settings, here: &Here<'_>) -> Result<Wa
     }
     wanted.acls.iter().try_for_each(|acl| check_deny(acl, here))?;
 
-    let of_ended = here.acls.iter().copied().filter(|acl| covered(acl, &here.ended).next().is_some());
-    wanted.acls.extend(of_ended.cloned());
+    here.acls.iter().try_for_each(|acl| wanted.keep(acl, here))?;
     Ok(wanted)
 }
 
@@ -132,6 +137,22 @@ impl Wanted {
         } else {
             self.acls.extend(covered(acl, &here.mirrored).map(|topic| narrowed(acl, topic)));
             self.held_back += usize::from(reaches_own && is_prefix);
+        }
+        check_count(self.acls.len())
+    }
+
+    /// Keeps an ACL for ended and lost topics. An ALLOW that the source has revoked must not stay on the mirrored ones.
+    fn keep(&mut self, acl: &Acl, here: &Here<'_>) -> Result<(), String> {
+        let is_allow = acl.permission == Permission::Allow;
+        let lost = covered(acl, &here.lost).take_while(|_| !is_allow || here.allows_everyone);
+        let mut topics = covered(acl, &here.ended).chain(lost).peekable();
+        if topics.peek().is_none() || self.acls.contains(acl) {
+            return Ok(());
+        }
+        if is_allow && here.copied.contains(acl) && covered(acl, &here.mirrored).next().is_some() {
+            self.acls.extend(topics.map(|topic| narrowed(acl, topic)));
+        } else {
+            self.acls.insert(acl.clone());
         }
         check_count(self.acls.len())
     }
@@ -289,6 +310,26 @@ mod tests {
         let here = Here { ended: ["done"].into(), acls: present.iter().collect(), ..mirroring() };
         let expected = ["ALLOW al WRITE TOPIC done", "DENY al ALL TOPIC a1", "DENY al ALL TOPIC a2"];
         check(&["DENY al ALL TOPIC *"], "mirror.acl.include=*", &here, &expected);
+    }
+
+    #[test]
+    fn a_revoked_allow_stays_only_on_the_topics_that_are_cut_over() {
+        let texts = ["ALLOW al READ TOPIC *", "ALLOW bo READ TOPIC do+", "ALLOW operator READ TOPIC *"];
+        let present = acls(&texts);
+        let copied = present[..2].iter().collect();
+        let here = Here { ended: ["done"].into(), acls: present.iter().collect(), copied, ..mirroring() };
+        check(&texts[..2], "", &here, &texts);
+        check(&[], "", &here, &["ALLOW al READ TOPIC done", texts[1], texts[2]]);
+    }
+
+    #[test]
+    fn the_copy_of_a_deleted_topic_stays_closed() {
+        let texts = ["DENY bo READ TOPIC a1", "ALLOW al READ TOPIC a1", "DENY bo READ TOPIC a2"];
+        let present = acls(&texts);
+        let copied: BTreeSet<&Acl> = present.iter().collect();
+        let here = Here { lost: ["a1"].into(), acls: copied.clone(), copied, ..mirroring() };
+        check(&[], "", &here, &texts[..1]);
+        check(&[], "", &Here { allows_everyone: true, ..here }, &texts[..2]);
     }
 
     #[test]

@@ -58,10 +58,15 @@ impl Standing {
         Self::Copy { state: copy.state, source_topic_id: copy.source_topic_id, partitions }
     }
 
+    /// Whether this is a copy of `listed`, and not of an earlier topic with its name.
+    pub fn is_copy_of(self, listed: Listed) -> bool {
+        matches!(self, Self::Copy { source_topic_id, .. } if source_topic_id.is_nil() || source_topic_id == listed.id)
+    }
+
     /// Whether this is a copy of `listed` that takes its configs and its new partitions.
     pub fn follows(self, listed: Listed) -> bool {
-        matches!(self, Self::Copy { state: MirrorState::Mirroring | MirrorState::Stopping, source_topic_id, .. }
-            if source_topic_id.is_nil() || source_topic_id == listed.id)
+        self.is_copy_of(listed)
+            && matches!(self, Self::Copy { state: MirrorState::Mirroring | MirrorState::Stopping, .. })
     }
 }
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
-    ApiKey, CreateAclsRequest, CreateAclsResponse, FindCoordinatorRequest, FindCoordinatorResponse, GroupId,
-    IncrementalAlterConfigsResponse, OffsetCommitRequest, OffsetCommitResponse,
+    ApiKey, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, GroupId, IncrementalAlterConfigsResponse, OffsetCommitRequest, OffsetCommitResponse,
 };
 use milena::Broker;
 use milena::handlers::connection_state::ConnectionState;
@@ -41,6 +42,10 @@ struct Site {
 
 impl Site {
     async fn start(more: &str) -> Self {
+        Self::start_after(|_| {}, more).await
+    }
+
+    async fn start_after(prepare: fn(&Nodes), more: &str) -> Self {
         let properties = format!(
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
              super.users=User:{ADMIN};User:mirror
@@ -52,6 +57,7 @@ impl Site {
         );
         let mut nodes = support::nodes(1, Voters::Fixed, &properties);
         let secure = nodes.add_listener(1, "SECURE", "SASL_PLAINTEXT");
+        prepare(&nodes);
         let broker = support::start(&nodes, 1).await.unwrap();
         Self { broker, client: Client::connect(nodes.address(1)), secure, _nodes: nodes }
     }
@@ -277,6 +283,44 @@ async fn a_failed_refresh_names_no_group_that_the_client_may_not_describe() {
     })
     .await;
     tokio::join!(old.stop(), new.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_copy_of_a_deleted_topic_keeps_its_deny() {
+    let (mut old, new) = (Site::start("").await, Site::start("").await);
+    for topic in ["deleted", "opened"] {
+        old.client.create_topic(topic, 1, &[]);
+        old.add_acl(Permission::Deny, "eve", AclOperation::Read, topic);
+    }
+    new.follow(&old).await;
+
+    assert_eq!(old.client.delete_topic("deleted"), 0);
+    let all = DeleteAclsFilter::default()
+        .with_resource_type_filter(ResourceType::Any.id())
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(PatternType::Any.id())
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(AclOperation::Any.id())
+        .with_permission_type(Permission::Any.id());
+    // This ends any round that has listed the topic.
+    new.ask(ADMIN, &refresh()).await;
+    old.client.send(ApiKey::DeleteAcls, 2, &DeleteAclsRequest::default().with_filters(vec![all]));
+    old.client.receive::<DeleteAclsResponse>(ApiKey::DeleteAcls, 2);
+    new.ask(ADMIN, &refresh()).await;
+    let names: Vec<_> = new.broker.node().image().acls.iter().map(|acl| acl.resource_name.to_string()).collect();
+    assert_eq!(names, ["deleted"]);
+    tokio::join!(old.stop(), new.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_broker_itself_refuses_a_mirror_before_the_upgrade() {
+    let older = |nodes: &Nodes| nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=3"]);
+    let site = Site::start_after(older, "").await;
+    // These keys would be refused before the controller is asked.
+    let (code, message) = site.try_to_ask(ADMIN, &create("", PASSWORD)).await;
+    assert!(code == ResponseError::UnsupportedVersion.code() && message.contains("milena.version=4"), "{message}");
+    site.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,7 @@
 //! Copies the ACLs of the source, and learns its users. `milena_mirror::acls` says which ACLs are copied.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeUserScramCredentialsRequest};
 use milena_metadata::MetadataImage;
@@ -7,7 +9,7 @@ use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceT
 use milena_metadata::decide::is_internal;
 use milena_metadata::mirror::{MirrorChange, MirrorState, NEXT_BATCH};
 use milena_mirror::acls::{Here, decide, described};
-use milena_mirror::topics::Standing;
+use milena_mirror::topics::{Listed, Standing};
 use milena_protocol::errors;
 
 use super::Link;
@@ -20,8 +22,11 @@ const WITHOUT: &str = "to mirror without ACLs, set mirror.acl.include to an empt
 const REFUSED_MAX: usize = 100;
 const USERS_MAX: usize = 100_000;
 
+/// All topics of the source, by name.
+type Listing = BTreeMap<String, Listed>;
+
 /// Returns whether the `new` topics may be created: not if this cluster has an authorizer and their ACLs are unknown.
-pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Result<bool, String> {
+pub(super) async fn copy(link: &Link, listing: &Listing, new: &Topics<'_>, found: &mut Found) -> Result<bool, String> {
     learn_scram_users(link, found).await;
     let is_running = link.node.image().mirrors.topics_of(&link.name).any(|(_, topic)| !has_ended(topic.state));
     if link.settings.acls.is_off() || (new.is_empty() && !is_running) {
@@ -36,7 +41,7 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Re
         }
         return Ok(true);
     }
-    let wanted = match source.and_then(|source| wanted(link, &source, new, found)) {
+    let wanted = match source.and_then(|source| wanted(link, &source, listing, new, found)) {
         Ok(Some(wanted)) => wanted,
         Ok(None) => return Ok(true),
         Err(reason) => {
@@ -83,9 +88,15 @@ async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
 }
 
 /// Decides on the newest image. `None` if the last cut-over has ended meanwhile.
-fn wanted(link: &Link, source: &[Acl], new: &Topics<'_>, found: &mut Found) -> Result<Option<Vec<Acl>>, String> {
+fn wanted(
+    link: &Link,
+    source: &[Acl],
+    listing: &Listing,
+    new: &Topics<'_>,
+    found: &mut Found,
+) -> Result<Option<Vec<Acl>>, String> {
     let image = link.node.image();
-    let here = here(&image, &link.name, new);
+    let here = here(link, &image, listing, new);
     if here.mirrored.is_empty() {
         return Ok(None);
     }
@@ -110,15 +121,26 @@ fn wanted(link: &Link, source: &[Acl], new: &Topics<'_>, found: &mut Found) -> R
     Ok(Some(wanted.acls.into_iter().collect()))
 }
 
-fn here<'a>(image: &'a MetadataImage, mirror: &str, new: &Topics<'a>) -> Here<'a> {
-    let takes_networks = image.features.has_network_acls();
-    let mut here = Here { acls: image.acls.iter().collect(), takes_networks, ..Here::default() };
+fn here<'a>(link: &Link, image: &'a MetadataImage, listing: &Listing, new: &Topics<'a>) -> Here<'a> {
+    let mut here = Here {
+        acls: image.acls.iter().collect(),
+        copied: image.copied_acls(&link.name),
+        allows_everyone: link.node.config.authorizer.as_ref().is_some_and(|it| it.allow_everyone_if_no_acl_found),
+        takes_networks: image.features.has_network_acls(),
+        ..Here::default()
+    };
     here.new.extend(new.iter().map(|(name, _)| *name).filter(|name| image.topics.by_name(name).is_none()));
     here.mirrored.clone_from(&here.new);
     for topic in image.topics.iter().filter(|topic| !is_internal(&topic.name)) {
-        let names = match Standing::of(image, mirror, &topic.name) {
+        let standing = Standing::of(image, &link.name, &topic.name);
+        let names = match standing {
             Standing::Copy { state, .. } if has_ended(state) => &mut here.ended,
-            Standing::Copy { .. } => &mut here.mirrored,
+            Standing::Copy { .. } => {
+                if listing.get(&*topic.name).is_none_or(|listed| !standing.is_copy_of(*listed)) {
+                    here.lost.insert(&*topic.name);
+                }
+                &mut here.mirrored
+            }
             Standing::Own | Standing::Missing => &mut here.own,
         };
         names.insert(&*topic.name);

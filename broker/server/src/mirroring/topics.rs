@@ -35,7 +35,7 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
         );
     }
 
-    if Box::pin(acls::copy(link, &new, found)).await? {
+    if Box::pin(acls::copy(link, &source, &new, found)).await? {
         for batch in new.chunks(BATCH) {
             let mut topics = Vec::new();
             for (name, listed, configs) in configs::read(link, batch, found).await? {

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::MetadataImage;
 use super::delta::key;
+use crate::acl::Acl;
 use crate::mirror::{Mirror, MirrorState, MirroredPartition, MirroredTopic};
 use crate::record::{MirrorRecord, Record};
 
@@ -70,7 +71,7 @@ impl MirrorsImage {
     }
 
     /// The ids of the ACLs that one mirror has copied.
-    pub(crate) fn acls_of(&self, mirror: &Arc<str>) -> Vec<Uuid> {
+    fn acls_of(&self, mirror: &Arc<str>) -> Vec<Uuid> {
         self.acls.iter().filter(|(_, mirrors)| mirrors.contains(mirror)).map(|(id, _)| *id).collect()
     }
 
@@ -123,6 +124,11 @@ impl MirrorsImage {
 }
 
 impl MetadataImage {
+    /// The ACLs that one mirror has copied.
+    pub fn copied_acls(&self, mirror: &Arc<str>) -> BTreeSet<&Acl> {
+        self.mirrors.acls_of(mirror).into_iter().filter_map(|id| self.acls.by_id(id)).collect()
+    }
+
     /// `None` if the record refers to something that is not there.
     pub(super) fn replay_mirror(&mut self, record: &MirrorRecord) -> Option<()> {
         let image = &mut self.mirrors;

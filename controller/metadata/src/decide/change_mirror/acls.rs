@@ -28,8 +28,7 @@ pub(super) fn copy(context: &Context<'_>, draft: &mut Draft, mirror: &Arc<str>, 
         copiers.is_none_or(|copiers| !copiers.is_empty() && !copiers.contains(mirror))
     });
     added.sort_by_key(|acl| acl.permission != Permission::Deny);
-    let copied = image.mirrors.acls_of(mirror).into_iter().filter_map(|id| image.acls.by_id(id));
-    let mut removed: Vec<&Acl> = copied.filter(|acl| !source.contains(acl)).collect();
+    let mut removed: Vec<&Acl> = image.copied_acls(mirror).into_iter().filter(|acl| !source.contains(acl)).collect();
     removed.sort_by_key(|acl| acl.permission == Permission::Deny);
 
     let mut rng = placement::rng(context.seed);
