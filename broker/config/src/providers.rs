@@ -319,7 +319,7 @@ mod tests {
             ("dir", "Directory", "allow.mirrors=true allowed.paths=DIR/open"),
             ("own", "Directory", "allowed.paths=DIR/"),
             ("wide", "Directory", "allow.mirrors=true"),
-            ("env", "EnvVar", "allow.mirrors=true allowlist.pattern=CARGO_PKG_NAME"),
+            ("env", "EnvVar", "allow.mirrors=true allowlist.pattern=CARGO_MANIFEST_DIR"),
             ("all", "EnvVar", "allow.mirrors=true"),
         ] {
             set.insert(format!("{KEY}.{name}.class"), format!("{class}ConfigProvider"));
@@ -331,15 +331,15 @@ mod tests {
 
         let found = |value: &str| providers.resolve_for_mirror(&with_dir(value));
         assert_eq!(found("${dir:DIR/open:pin}").unwrap().unwrap(), "1234");
-        assert_eq!(found("${env:CARGO_PKG_NAME}").unwrap().unwrap(), "milena-config");
+        assert_eq!(found("${env:CARGO_MANIFEST_DIR}").unwrap().unwrap(), env!("CARGO_MANIFEST_DIR"));
         assert_eq!(found("pen${a:b}cil"), Ok(None));
         for value in [
             "${dir:DIR/open:../closed}",
             "${dir:DIR/open:link}",
             "${own:DIR/:closed}",
             "${wide:DIR/:closed}",
-            "${env:CARGO_PKG_VERSION}",
-            "${all:CARGO_PKG_NAME}",
+            "${env:PATH}",
+            "${all:CARGO_MANIFEST_DIR}",
             "${pencil:pencil}",
         ] {
             assert!(!found(value).unwrap_err().contains("pencil"), "{value}");

@@ -53,7 +53,9 @@ pub(super) fn old_formats(pair: &mut Pair) -> Outcome {
         let batches = topics::logs(&pair.target, topic)?.swap_remove(0).batches;
         require(batches.iter().all(|batch| batch[MAGIC] == magic), &format!("{topic} has only its own format"))?;
         topics::append(&pair.target, topic, 0, 1)?;
-        let count = topics::committed_records(&pair.target, topic)?.len();
+        // librdkafka 2.12 cannot read these formats in an answer of Fetch 12 or later.
+        let words = format!("console-consumer --topic {topic} --partition 0 --offset earliest --max-messages 23");
+        let count = tool(&pair.target, &words)?.lines().count();
         require(count == 23, &format!("a consumer reads 23 records of {topic}, not {count}"))?;
     }
     Ok(())
