@@ -142,5 +142,6 @@ fn refuses_user_without_alter(pair: &Pair) -> Outcome {
         Running::milena(&pair.target.tools, &pair.target.bootstrap_with_scram(), &words)
     };
     until("bob may list mirrors", || as_bob("--list")?.succeeds())?;
-    as_bob(&format!("--mirror {MIRROR} --create {}", pair.config(&pair.source.bootstrap(), "")?))?.refuses("needs ALTER permission")
+    as_bob(&format!("--mirror {MIRROR} --create {}", pair.config(&pair.source.bootstrap(), "")?))?
+        .refuses("needs ALTER permission")
 }

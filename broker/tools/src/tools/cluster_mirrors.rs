@@ -42,7 +42,7 @@ const OPTIONS: &[Opt] = &[
         "file",
         "Properties file with the source's bootstrap.servers, a client's security keys, and mirror.* keys.",
     ),
-    value(&["topics"], "regex", "The topics; all by default. May be repeated."),
+    value(&["topics"], "regex", "The topics. --start and --recover need it; the others take all by default. May be repeated."),
     value(&["exclude"], "regex", "start: topics to leave out. May be repeated."),
     flag(&["force"], "stop: do not wait for the source, and abort open transactions."),
     flag(&["json"], "describe: print everything as JSON."),
@@ -168,15 +168,18 @@ async fn change(session: &mut Session<'_>, change: Change, verb: &str) -> Result
 }
 
 async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Error> {
-    let before: BTreeSet<String> = session.mirror().await?.topics.into_iter().map(|topic| topic.name).collect();
+    let before: BTreeMap<String, State> =
+        session.mirror().await?.topics.into_iter().map(|topic| (topic.name, topic.state)).collect();
     let (mirror, include) = (session.name().to_owned(), session.topics.texts.clone());
     session.ask(&Request::StartMirrorTopics { mirror, include, exclude: exclude.texts.clone() }).await?;
     let failure = session.refresh().await?;
     let mirror = session.mirror().await?;
 
     let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
+    // On the way back, a stopped topic begins again.
+    let is_new = |name: &str, now: State| before.get(name).is_none_or(|then| *then == State::Stopped && now != *then);
     let began: Vec<String> =
-        mirrored.iter().filter(|name| !before.contains(**name)).map(|name| (*name).to_owned()).collect();
+        mirror.topics.iter().filter(|topic| is_new(&topic.name, topic.state)).map(|topic| topic.name.clone()).collect();
     if began.is_empty() {
         session.say(["No new topic began. Matching topics begin when they appear at the source.".to_owned()]);
     }

@@ -124,7 +124,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
             ));
         }
     };
-    session.say([format!("Stopped {}. They take writes here.", counted(count, "topic"))]);
+    session.say([format!("Stopped {}. Producers can write here now.", counted(count, "topic"))]);
 
     let give_up = Instant::now() + LAST_REFRESH_TIMEOUT;
     while !waiting.refresh(session, &[]).await? {
@@ -211,7 +211,8 @@ pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
         waiting.pause(session, lines, POLL).await;
     };
     session.say(aborted.lines(&mirror.topics));
-    session.say([format!("Stopped {} by force. They take writes here.", counted(topics.len(), "topic"))]);
+    let count = topics.len().saturating_sub(mirror.topics.iter().filter(|it| it.state == State::Stopped).count());
+    session.say([format!("Stopped {} by force. Producers can write here now.", counted(count, "topic"))]);
     Ok(())
 }
 
@@ -227,9 +228,8 @@ fn last_lag(topics: &[Topic]) -> Vec<String> {
                 continue;
             }
             Some((lag, progress)) => {
-                let time =
-                    progress.lag_ms.map_or_else(|| "an unknown time".to_owned(), |it| format!("{} s", seconds(it)));
-                format!("{lag} records and {time} at the source's last answer; what it took since then is unknown")
+                let time = progress.lag_ms.map(|it| format!(" and {} s", seconds(it))).unwrap_or_default();
+                format!("{lag} records{time} at the source's last answer; it may have got more since then")
             }
         };
         lines.push(format!("{}-{}: {text}", topic.name, partition.index));
