@@ -229,7 +229,7 @@ fn last_lag(topics: &[Topic]) -> Vec<String> {
             }
             Some((lag, progress)) => {
                 let time = progress.lag_ms.map(|it| format!(" and {} s", seconds(it))).unwrap_or_default();
-                format!("{lag} records{time} at the source's last answer; it may have got more since then")
+                format!("{lag} records{time} at the source's last answer; whether it has more by now is unknown")
             }
         };
         lines.push(format!("{}-{}: {text}", topic.name, partition.index));
