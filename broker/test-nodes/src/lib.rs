@@ -46,6 +46,8 @@ pub enum Voters {
 #[derive(Debug)]
 pub struct Nodes {
     binary: Option<PathBuf>,
+    /// The bug that nodes get at their next start, if their build has planted bugs.
+    pub planted_bug: Option<&'static str>,
     voters: Voters,
     /// The ports of the controllers, by node id.
     controllers: BTreeMap<i32, u16>,
@@ -207,7 +209,8 @@ impl Nodes {
             let initial = list(&self.controllers, |id, port| format!("{id}@127.0.0.1:{port}:directory{id:012}A"));
             self.format(id, CLUSTER_ID, &["--initial-controllers", &initial]);
         }
-        let process = Process::spawn(&format!("node {id}"), self.milena().arg(self.properties_file(id)));
+        let bug = self.planted_bug.map(|bug| ("MILENA_PLANTED_BUG", bug));
+        let process = Process::spawn(&format!("node {id}"), self.milena().arg(self.properties_file(id)).envs(bug));
         self.node(id).process = Some(process);
     }
 
@@ -355,6 +358,7 @@ impl Nodes {
         let dir = tempfile::tempdir().expect("a temporary directory");
         Self {
             binary: None,
+            planted_bug: None,
             voters,
             controllers: BTreeMap::new(),
             shared: BTreeMap::new(),

@@ -37,7 +37,19 @@ fn killed_with_an_unreplicated_record() -> (Cluster, PathBuf) {
 /// The old log counted as that of the last leader, and both other replicas truncated what was acknowledged since.
 #[test]
 fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
+    check_returned_disk(None);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+#[should_panic(expected = "an acknowledged record is lost")]
+fn a_node_that_trusts_a_returned_disk_is_noticed() {
+    check_returned_disk(Some("TrustReturnedDisk"));
+}
+
+fn check_returned_disk(planted_bug: Option<&'static str>) {
     let (mut cluster, disk) = killed_with_an_unreplicated_record();
+    cluster.planted_bug = planted_bug;
 
     swap(&disk);
     cluster.start_all();
@@ -56,7 +68,7 @@ fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
     cluster.until_in_sync(&[1, 2, 3]);
     let values = cluster.read_all();
     for (offset, value) in acknowledged {
-        assert_eq!(values.get(&offset).map(String::as_str), Some(value), "{values:?}");
+        assert_eq!(values.get(&offset).map(String::as_str), Some(value), "an acknowledged record is lost: {values:?}");
     }
     until("the doubt ends", || (!disk.join("milena-logs.doubted").exists()).then_some(()));
 }

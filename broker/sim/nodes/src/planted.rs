@@ -19,10 +19,10 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 26] = [
+const BUGS: [Planted; 25] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 6, words: "" },
-    Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 11, words: "says that it could be" },
-    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 29, words: "is refused" },
+    Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 14, words: "says that it could be" },
+    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 30, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 6, words: "no progress" },
     Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 12, words: "still acknowledges" },
     Planted {
@@ -31,7 +31,7 @@ const BUGS: [Planted; 26] = [
         seed: 12,
         words: "the last copy",
     },
-    Planted { bug: "ForgetAbsentReplicas", kinds: &[Kind::Compaction, Kind::Stop], seed: 0, words: "the replica of" },
+    Planted { bug: "ForgetAbsentReplicas", kinds: &[Kind::Compaction, Kind::Stop], seed: 1, words: "the replica of" },
     Planted {
         bug: "WriteMarkersInTurn",
         kinds: &[Kind::WideTransactions, Kind::SlowNetwork, Kind::SlowSyncs],
@@ -42,7 +42,7 @@ const BUGS: [Planted; 26] = [
     Planted {
         bug: "ForgetHighWatermark",
         kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
-        seed: 46,
+        seed: 58,
         words: "fall on broker",
     },
     Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
@@ -61,15 +61,14 @@ const BUGS: [Planted; 26] = [
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 22, words: "comes again" },
-    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 26, words: "comes again" },
-    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 50, words: "the last copy" },
-    Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 2, words: "a consumer at" },
-    Planted { bug: "TrustReturnedDisk", kinds: &[Kind::WrongMounts, Kind::LogDirs], seed: 133, words: "" },
+    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 35, words: "comes again" },
+    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 57, words: "the last copy" },
+    Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 5, words: "a consumer at" },
     Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 1, words: "loses its records" },
-    Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 1, words: "the last copy" },
-    Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 2, words: "the last copy" },
+    Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 13, words: "the last copy" },
+    Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 6, words: "the last copy" },
     Planted { bug: "AcceptAnyStore", kinds: &[Kind::Tiering, Kind::StoreAccidents], seed: 0, words: "and gone" },
-    Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 4, words: "keeps tiered" },
+    Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 10, words: "keeps tiered" },
     Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
 ];
 
