@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use milena_metadata::mirror::{ChangeMirror, MirrorChange, PartitionReport};
 use milena_mirror::copy::Now;
+use milena_protocol::LeaderEpoch;
 use tokio::task::JoinSet;
-use uuid::Uuid;
 
 use super::led::Led;
 use crate::mirroring::{LOGGER, Link, RETRY};
@@ -17,48 +17,74 @@ const BATCH_MAX: usize = 2_000;
 /// How long the controller may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Why a partition cannot go on, as one leadership has found.
+struct Failure {
+    led: Arc<Led>,
+    leader_epoch: LeaderEpoch,
+    reason: Arc<str>,
+}
+
 /// Starts a task if there is something to tell.
 pub(super) fn start(link: &Arc<Link>, all: &[&Arc<Led>], task: &mut JoinSet<()>, now: Now) {
-    let (mut reports, mut reasons, mut failed) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let (mut reports, mut failures) = (Vec::new(), Vec::new());
     for led in all {
         let (topic_id, name, local) = (led.partition.topic_id, &led.partition.topic_partition, led.local());
         let mut copy = led.copy.lock();
         if let Some(reason) = copy.failure() {
-            reasons.entry(topic_id).or_insert_with(|| Arc::<str>::from(format!("{name}: {reason}")));
-            failed.push(Arc::clone(led));
+            let reason = format!("{name}: {reason}").into();
+            failures.push(Failure { led: Arc::clone(led), leader_epoch: copy.leader_epoch(), reason });
         } else if let Some(finding) = copy.finding(local, now) {
             let (partition_id, leader_epoch) = (name.partition, copy.leader_epoch());
             reports.push(PartitionReport { topic_id, partition_id, leader_epoch, finding });
         }
     }
-    if !reports.is_empty() || !failed.is_empty() {
-        task.spawn(Box::pin(tell(Arc::clone(link), reports, reasons.into_iter().collect(), failed)));
+    if !reports.is_empty() || !failures.is_empty() {
+        task.spawn(Box::pin(tell(Arc::clone(link), reports, failures)));
     }
 }
 
-async fn tell(link: Arc<Link>, reports: Vec<PartitionReport>, reasons: Vec<(Uuid, Arc<str>)>, failed: Vec<Arc<Led>>) {
-    let mut is_stored = true;
-    for some in reasons.chunks(BATCH_MAX) {
-        is_stored = is_stored && submit(&link, MirrorChange::Fail(some.to_vec())).await;
-    }
-    if is_stored {
-        for (_, reason) in &reasons {
-            tracing::error!(target: LOGGER, "Mirror {} has stopped copying a topic, and keeps its records: {reason}", link.name);
-        }
-        // An operator may resume the topic before the next look sees it as failed.
-        for led in failed {
-            led.copy.lock().restart();
-        }
-    }
-
-    let (broker_id, broker_epoch) = (link.node.id, link.node.broker_epoch);
+async fn tell(link: Arc<Link>, reports: Vec<PartitionReport>, failures: Vec<Failure>) {
+    let mut is_stored = failures.is_empty() || Box::pin(fail(&link, failures)).await;
     for some in reports.chunks(BATCH_MAX) {
-        let change = MirrorChange::Report { broker_id, broker_epoch, reports: some.to_vec() };
-        is_stored = is_stored && submit(&link, change).await;
+        is_stored = is_stored && report(&link, some).await;
     }
     if !is_stored {
         tokio::time::sleep(RETRY).await;
     }
+}
+
+/// A leader that was cut off may have been replaced, and the source may have passed only its own log. So a failure counts only
+/// if the controller still names that leadership afterwards. An empty report brings the controller's metadata.
+async fn fail(link: &Link, mut failures: Vec<Failure>) -> bool {
+    if !report(link, &[]).await {
+        return false;
+    }
+    failures.retain(|Failure { led, leader_epoch, .. }| {
+        let (image, partition) = (link.node.image(), &led.partition);
+        let known = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
+        known.is_some_and(|it| (it.leader, it.leader_epoch) == (link.node.id, *leader_epoch))
+    });
+
+    let by_topic = failures.iter().rev().map(|it| (it.led.partition.topic_id, Arc::clone(&it.reason)));
+    let reasons: Vec<_> = by_topic.collect::<BTreeMap<_, _>>().into_iter().collect();
+    for some in reasons.chunks(BATCH_MAX) {
+        if !submit(link, MirrorChange::Fail(some.to_vec())).await {
+            return false;
+        }
+    }
+    for (_, reason) in &reasons {
+        tracing::error!(target: LOGGER, "Mirror {} has stopped copying a topic, and keeps its records: {reason}", link.name);
+    }
+    // An operator may resume the topic before the next look sees it as failed.
+    for failure in failures {
+        failure.led.copy.lock().restart();
+    }
+    true
+}
+
+async fn report(link: &Link, reports: &[PartitionReport]) -> bool {
+    let (broker_id, broker_epoch) = (link.node.id, link.node.broker_epoch);
+    submit(link, MirrorChange::Report { broker_id, broker_epoch, reports: reports.to_vec() }).await
 }
 
 async fn submit(link: &Link, change: MirrorChange) -> bool {
