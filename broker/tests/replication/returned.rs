@@ -42,7 +42,7 @@ fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-#[should_panic(expected = "an acknowledged record is lost")]
+#[should_panic(expected = "the returned disk is not doubted")]
 fn a_node_that_trusts_a_returned_disk_is_noticed() {
     check_returned_disk(Some("TrustReturnedDisk"));
 }
@@ -64,11 +64,12 @@ fn check_returned_disk(planted_bug: Option<&'static str>) {
     cluster.launch(2);
     cluster.start(1);
     cluster.kill(1);
+    assert!(disk.join("milena-logs.doubted").exists(), "the returned disk is not doubted");
     cluster.start_all();
     cluster.until_in_sync(&[1, 2, 3]);
     let values = cluster.read_all();
     for (offset, value) in acknowledged {
-        assert_eq!(values.get(&offset).map(String::as_str), Some(value), "an acknowledged record is lost: {values:?}");
+        assert_eq!(values.get(&offset).map(String::as_str), Some(value), "{values:?}");
     }
     until("the doubt ends", || (!disk.join("milena-logs.doubted").exists()).then_some(()));
 }
