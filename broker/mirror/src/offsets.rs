@@ -150,7 +150,8 @@ impl Memory {
 }
 
 impl Watch {
-    /// Notes the source's offsets, and returns what to bring. A partition without an end is no longer mirrored.
+    /// Remembers a group's offsets at the source, and returns the steps that copy them.
+    /// A partition that `ends` lacks is no longer mirrored.
     pub fn plan(&mut self, offsets: Offsets, ends: &BTreeMap<Partition, End>) -> Vec<Step> {
         let mut steps = Vec::with_capacity(offsets.len());
         for (partition, SourceOffset { offset, leader_epoch, metadata }) in offsets {

@@ -241,7 +241,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Fetches in the fetcher's session, unless `other` is given.
+    /// Sends one Fetch. It uses the fetch session `other` if there is one, and this fetcher's own otherwise.
     async fn fetch(
         &mut self,
         questions: &Questions<'_>,

@@ -35,7 +35,7 @@ pub(super) struct Observer {
     pub(super) is_forced: bool,
     /// The newest metadata that a node has shown.
     image: Option<Arc<MetadataImage>>,
-    /// The mirrored topics, by their ids in the copy.
+    /// The names of the mirrored topics, by their topic ids in the second cluster.
     names: BTreeMap<Uuid, Arc<str>>,
     failed: BTreeSet<Uuid>,
     /// The highest high watermark of a log with records, and the epoch of its leader.

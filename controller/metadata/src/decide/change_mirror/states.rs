@@ -68,7 +68,7 @@ pub(super) fn fail(draft: &mut Draft, mirror: &str, failures: &[(Uuid, Arc<str>)
         if matches!(mirrored.state, Forced | Stopped | Failed) {
             continue;
         }
-        // A leadership that has ended its copy appends no more, and the topic may be resumed.
+        // A leader may have closed its log for the cut-over. It needs a new leader epoch to copy again after `--resume`.
         if mirrored.state == Ending {
             for partition_id in topic.partitions.keys() {
                 if draft.image.mirrors.refuses_writes(topic.id, *partition_id).is_some() {
