@@ -1,0 +1,158 @@
+//! Schemas of records: Avro, Protobuf and JSON Schema.
+//!
+//! Everything here is pure, and opens no file and no URL. Schemas and records are untrusted, so size, depth, work and output have limits.
+
+mod avro;
+pub mod json;
+mod json_schema;
+mod protobuf;
+
+use std::sync::Arc;
+
+pub use json::Json;
+
+/// Maximum size of a schema's text.
+pub const TEXT_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of schemas that one schema refers to, also through others.
+pub const REFERENCES_MAX: usize = 1_000;
+
+/// Why a schema or a record cannot be used, in words for a developer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(pub String);
+
+/// The language of a schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Format {
+    /// Apache Avro.
+    Avro,
+    /// Protocol Buffers.
+    Protobuf,
+    /// JSON Schema.
+    Json,
+}
+
+impl Format {
+    /// The value of `schemaType`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Protobuf => "PROTOBUF",
+            Self::Json => "JSON",
+        }
+    }
+
+    /// The format with this value of `schemaType`.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Avro, Self::Protobuf, Self::Json].into_iter().find(|format| format.name() == name)
+    }
+}
+
+/// How strictly a schema is checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// A client wants to register it.
+    New,
+    /// A registry has it already, so its names and defaults may be invalid.
+    Stored,
+}
+
+/// A schema that another one names.
+#[derive(Debug, Clone)]
+pub struct Reference {
+    /// An Avro type, an import path or a `$ref`.
+    pub name: String,
+    /// It has its own references.
+    pub schema: Arc<Schema>,
+}
+
+/// Why a reader cannot read what a writer has written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Incompatibility {
+    /// The rule, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
+    pub rule: &'static str,
+    /// The field, such as `Order.address.zip`.
+    pub path: String,
+    /// What is wrong and what cures it. It calls the two schemas "the reader" and "the writer".
+    pub message: String,
+}
+
+/// A parsed schema, with everything that it refers to.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(avro::Schema),
+    Protobuf(protobuf::Schema),
+    Json(json_schema::Schema),
+}
+
+impl Schema {
+    /// Parses a schema. A Protobuf schema is text, or a FileDescriptorProto in base64.
+    pub fn parse(format: Format, text: &str, references: &[Reference], origin: Origin) -> Result<Self, Error> {
+        if text.len() > TEXT_BYTES_MAX {
+            return Err(Error(format!("the schema has more than {TEXT_BYTES_MAX} bytes")));
+        }
+        Ok(Self(match format {
+            Format::Avro => Parsed::Avro(avro::Schema::parse(text, references, origin)?),
+            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, references, origin)?),
+            Format::Json => Parsed::Json(json_schema::Schema::parse(text, references, origin)?),
+        }))
+    }
+
+    /// Its language.
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Json(_) => Format::Json,
+        }
+    }
+
+    /// The text that a registry stores. All spellings of one schema have the same text, and it parses to that schema.
+    pub fn text(&self, normalize: bool) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.text(normalize),
+            Parsed::Protobuf(schema) => schema.text(normalize),
+            Parsed::Json(schema) => schema.text(normalize),
+        }
+    }
+
+    /// The FileDescriptorProto of a Protobuf schema, in base64.
+    pub fn serialized(&self) -> Option<String> {
+        if let Parsed::Protobuf(schema) = &self.0 { Some(schema.serialized()) } else { None }
+    }
+
+    /// Why this schema cannot read all data of `writer`. `is_lenient` is the `compatibilityPolicy` LENIENT of JSON Schema.
+    pub fn problems_reading(&self, writer: &Self, is_lenient: bool) -> Vec<Incompatibility> {
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.problems_reading(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.problems_reading(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.problems_reading(writer, is_lenient),
+            _ => vec![Incompatibility {
+                rule: "SCHEMA_TYPE_CHANGED",
+                path: String::new(),
+                message: format!("the reader is {}, and the writer {}", self.format().name(), writer.format().name()),
+            }],
+        }
+    }
+
+    /// Decodes all of `payload`: what follows the schema's id. In Protobuf it begins with the indexes of the message.
+    pub fn decode(&self, payload: &[u8]) -> Result<Json, Error> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.decode(payload),
+            Parsed::Protobuf(schema) => schema.decode(payload),
+            Parsed::Json(_) => Json::from_bytes(payload),
+        }
+    }
+
+    /// The reverse of [`Schema::decode`]. `message` is the full name of a Protobuf message; the default is the first one.
+    pub fn encode(&self, value: &Json, message: Option<&str>) -> Result<Vec<u8>, Error> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.encode(value),
+            Parsed::Protobuf(schema) => schema.encode(value, message),
+            Parsed::Json(schema) => schema.encode(value),
+        }
+    }
+}
