@@ -18,6 +18,7 @@ pub mod listener;
 pub mod memory;
 mod names;
 pub mod peer;
+pub mod rest;
 pub mod route;
 pub mod send;
 mod send_buffer;

@@ -1,0 +1,224 @@
+//! A client of any schema registry that has Confluent's REST API.
+//!
+//! Requests go only to the configured addresses: no redirect is followed. If one address fails, the next is tried.
+//! Requests and parsing run on blocking threads, and continue if the caller stops waiting.
+//!
+//! Absent: proxies, and tokens from an identity provider.
+
+mod cache;
+mod error;
+mod lookup;
+mod settings;
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use milena_jvm::JvmOptions;
+use milena_net::rest::Rest;
+use milena_schema::{Json, Schema, wire::SchemaId};
+use milena_tls::{Configs, Role};
+use parking_lot::Mutex;
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+
+pub use error::RegistryError;
+pub use lookup::{Lookup, escaped, referred, topic_of};
+pub use settings::URL;
+
+use crate::{client::Error, properties::config_error};
+use cache::Cache;
+use settings::{Login, Settings};
+
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+const REQUESTS_AT_ONCE: usize = 8;
+/// Maximum size of an answer, which may be a list.
+const ANSWER_BYTES_MAX: u64 = 32 << 20;
+/// Maximum size of an answer with one schema.
+const SCHEMA_BYTES_MAX: u64 = 4 << 20;
+/// Maximum characters of a registry's text in an error.
+const MESSAGE_CHARS_MAX: usize = 2_000;
+/// After this time a lookup requests no further reference.
+const LOOKUP_TIME: Duration = Duration::from_mins(1);
+
+/// The outcome of a lookup.
+pub type Found = Result<Arc<Schema>, RegistryError>;
+
+/// A registry and a login. Clones share the connections and the cache.
+#[derive(Clone)]
+pub struct Registry {
+    servers: Arc<Servers>,
+    login: Option<Login>,
+    cache: Arc<Mutex<Cache>>,
+}
+
+struct Servers {
+    rest: Rest,
+    urls: Vec<String>,
+    /// The index of the address that is tried first.
+    first: AtomicUsize,
+    turns: Arc<Semaphore>,
+}
+
+impl Registry {
+    /// Reads `schema.registry.url`, `basic.auth.user.info`, `bearer.auth.token` and `schema.registry.ssl.*`. Returns
+    /// `None` if there is no URL. Sends no request.
+    ///
+    /// # Errors
+    /// A value is malformed, or a store cannot be read.
+    pub fn new(properties: &BTreeMap<String, String>) -> Result<Option<Self>, Error> {
+        if !properties.contains_key(URL) {
+            return Ok(None);
+        }
+        Self::under(properties, &JvmOptions::of_tool().map_err(|error| config_error(error.to_string()))?)
+    }
+
+    /// Like [`Self::new`], with other JVM options than those of a tool.
+    pub fn under(properties: &BTreeMap<String, String>, jvm: &JvmOptions) -> Result<Option<Self>, Error> {
+        let Some(Settings { urls, login, ssl }) = Settings::read(properties).map_err(config_error)? else {
+            return Ok(None);
+        };
+        let load = || Configs::load(&milena_tls::Settings::read_under(&ssl, jvm, Role::Https)?);
+        let tls = urls.iter().any(|url| url.starts_with("https:")).then(load).transpose();
+        let tls = tls.map_err(|error| config_error(format!("schema.registry.ssl.*: {error}")))?;
+
+        let turns = Arc::new(Semaphore::new(REQUESTS_AT_ONCE));
+        let servers = Servers { rest: Rest::new(tls, CONTENT_TYPE), urls, first: AtomicUsize::new(0), turns };
+        Ok(Some(Self { servers: Arc::new(servers), login, cache: Arc::default() }))
+    }
+
+    /// The same registry with another login and its own cache.
+    #[must_use]
+    pub fn of_user(&self, user: &str, password: &str) -> Self {
+        let login = Some(Login::basic(&format!("{user}:{password}")));
+        Self { servers: Arc::clone(&self.servers), login, cache: Arc::default() }
+    }
+
+    /// Whether every address has TLS or is a loopback address.
+    pub fn is_private(&self) -> bool {
+        self.servers.urls.iter().all(|url| settings::is_private(url))
+    }
+
+    /// Sends a request. A subject in `path_and_query` must be [`escaped`]. An answer without a body is `null`.
+    ///
+    /// # Errors
+    /// No address answers, the status is not 2xx, or the answer is not JSON of at most 32 MiB.
+    pub async fn call(&self, method: &str, path_and_query: &str, body: Option<&Json>) -> Result<Json, RegistryError> {
+        let (method, path, body) = (method.to_owned(), path_and_query.to_owned(), body.map(Json::to_string));
+        self.on_a_thread(move |registry| registry.send(&method, &path, body.as_deref(), ANSWER_BYTES_MAX)).await
+    }
+
+    /// Returns the schema of a key or a value, with its references. Schemas are cached, and failures for a short time.
+    pub async fn schema(&self, id: SchemaId, topic: &str, is_key: bool) -> Found {
+        self.look_up(Lookup::new(id, topic, is_key)).await
+    }
+
+    /// Like [`Self::schema`], with a time limit. Exceeding it counts as an outage until the answer arrives.
+    pub async fn schema_within(&self, lookup: &Lookup, time: Duration) -> Found {
+        timeout(time, self.look_up(lookup.clone())).await.unwrap_or_else(|_| {
+            self.cached(lookup).unwrap_or_else(|| {
+                let error = RegistryError::new(None, "the registry does not answer in time");
+                self.cache.lock().add_failure(lookup.clone(), error.clone(), Instant::now());
+                Err(error)
+            })
+        })
+    }
+
+    /// The outcome of a lookup, if it needs no request.
+    pub fn cached(&self, lookup: &Lookup) -> Option<Found> {
+        self.cache.lock().get(lookup, Instant::now())
+    }
+
+    async fn look_up(&self, lookup: Lookup) -> Found {
+        match self.cached(&lookup) {
+            Some(found) => found,
+            None => self.on_a_thread(move |registry| registry.fetch(lookup)).await,
+        }
+    }
+
+    async fn on_a_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T, RegistryError> + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        let turn = Arc::clone(&self.servers.turns).acquire_owned().await;
+        let registry = self.clone();
+        let done = spawn_blocking(move || {
+            let outcome = work(&registry);
+            drop(turn);
+            outcome
+        });
+        done.await.unwrap_or_else(|_| Err(RegistryError::new(None, "the request to the registry was stopped")))
+    }
+
+    /// Runs a lookup, and caches its outcome. Blocks.
+    fn fetch(&self, lookup: Lookup) -> Found {
+        let began = Instant::now();
+        let get = |path: &str| {
+            if began.elapsed() > LOOKUP_TIME {
+                return Err(RegistryError::new(None, "the registry is too slow"));
+            }
+            self.send("GET", path, None, SCHEMA_BYTES_MAX)
+        };
+        match lookup.run(&get) {
+            Ok((schema, text_bytes)) => {
+                self.cache.lock().add(lookup, Arc::clone(&schema), text_bytes);
+                Ok(schema)
+            }
+            Err(error) => {
+                self.cache.lock().add_failure(lookup, error.clone(), Instant::now());
+                Err(error)
+            }
+        }
+    }
+
+    /// Tries each address once, until one answers without a fault of its own. Blocks.
+    fn send(&self, method: &str, path: &str, body: Option<&str>, bytes_max: u64) -> Result<Json, RegistryError> {
+        let Servers { rest, urls, first, .. } = &*self.servers;
+        let authorization = self.login.as_ref().map(|login| login.authorization.as_str());
+        let (start, mut outcome) = (first.load(Ordering::Relaxed), Ok(Json::Null));
+        for index in (start..urls.len()).chain(0..start) {
+            // The slash keeps a path from naming another host.
+            let url = format!("{}/{}", urls[index], path.trim_start_matches('/'));
+            outcome = match rest.send(method, &url, authorization, body, bytes_max) {
+                Ok((status, answer)) => self.read(status, &answer),
+                Err(reason) => Err(RegistryError::new(None, format!("no answer from {}: {reason}", urls[index]))),
+            };
+            if !outcome.as_ref().is_err_and(|error| error.status.is_none_or(|status| status >= 500)) {
+                break;
+            }
+            first.store((index + 1) % urls.len(), Ordering::Relaxed);
+        }
+        outcome
+    }
+
+    fn read(&self, status: u16, answer: &[u8]) -> Result<Json, RegistryError> {
+        let failure = |message: &str| RegistryError::new(Some(status), message);
+        let json = if answer.is_empty() { Ok(Json::Null) } else { Json::from_bytes(answer) };
+        match status {
+            200..300 => json.map_err(|_| failure("the answer is not JSON, so this may not be a schema registry")),
+            300..400 => Err(failure("the registry redirects, which is not followed; configure the final address")),
+            _ => {
+                let json = json.unwrap_or(Json::Null);
+                let message = match (json.get("message").and_then(Json::as_str), &self.login) {
+                    (Some(message), Some(login)) => login.hide_in(message),
+                    (Some(message), None) => message.to_owned(),
+                    (None, _) => format!("the registry answers with HTTP status {status}"),
+                };
+                let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
+                let error_code = json.get("error_code").and_then(Json::as_number);
+                Err(RegistryError { error_code, ..failure(&message.replace(char::is_control, " ")) })
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Registry").field("urls", &self.servers.urls).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,74 @@
+//! A blocking client of a server that speaks JSON over HTTP. It follows no redirect and uses no proxy.
+
+use std::time::Duration;
+
+use milena_tls::Configs;
+use ureq::http::{Request, Uri};
+use ureq::{Agent, Error};
+
+use crate::https;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// For a whole request, from the lookup of the host to the end of the answer.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const IDLE_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Sends requests, and reuses its connections.
+#[derive(Debug)]
+pub struct Rest {
+    agent: Agent,
+    content_type: &'static str,
+}
+
+impl Rest {
+    /// Without `tls` it refuses `https` addresses. `content_type` is that of the requests.
+    pub fn new(tls: Option<Configs>, content_type: &'static str) -> Self {
+        let config = Agent::config_builder().timeout_global(Some(TIMEOUT)).timeout_connect(Some(CONNECT_TIMEOUT));
+        let config = config.max_idle_age(IDLE_TIME_MAX).max_redirects(0).proxy(None).http_status_as_error(false);
+        Self { agent: https::agent(config.build(), tls), content_type }
+    }
+
+    /// Returns the status and the body of the answer.
+    ///
+    /// # Errors
+    /// There is no complete answer, or its body reaches `answer_bytes_max`.
+    pub fn send(
+        &self,
+        method: &str,
+        url: &str,
+        authorization: Option<&str>,
+        body: Option<&str>,
+        answer_bytes_max: u64,
+    ) -> Result<(u16, Vec<u8>), String> {
+        let accepted = format!("{}, application/json", self.content_type);
+        let mut request = Request::builder().method(method).uri(url).header("Accept", accepted);
+        if let Some(authorization) = authorization {
+            request = request.header("Authorization", authorization);
+        }
+
+        let sent = match body {
+            Some(body) => request.header("Content-Type", self.content_type).body(body).map(|it| self.agent.run(it)),
+            None => request.body(()).map(|it| self.agent.run(it)),
+        };
+        let mut response = sent.map_err(|error| error.to_string())?.map_err(explained)?;
+        let body = response.body_mut().with_config().limit(answer_bytes_max).read_to_vec().map_err(explained)?;
+        Ok((response.status().as_u16(), body))
+    }
+}
+
+/// The host of a URL, without brackets. `None` if the URL is malformed.
+pub fn host(url: &str) -> Option<String> {
+    let url: Uri = url.parse().ok()?;
+    let host = url.host().filter(|host| !host.is_empty())?;
+    let has_valid_port = url.port_u16().is_some() || url.authority()?.as_str() == host;
+    has_valid_port.then(|| host.trim_matches(['[', ']']).to_owned())
+}
+
+fn explained(error: Error) -> String {
+    match error {
+        Error::Io(error) => error.to_string(),
+        Error::Timeout(_) => "the time is over".to_owned(),
+        Error::BodyExceedsLimit(limit) => format!("the answer has more than {limit} bytes"),
+        other => other.to_string(),
+    }
+}
