@@ -10,12 +10,13 @@ use std::{
 };
 
 use clap::Args;
-use milena_client::{Settings, addresses};
+use milena_client::{Settings, addresses, registry};
+use milena_sasl::JvmOptions;
 use milena_tls::Tls;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
-    Cluster, Console, DEFAULT_LISTENER, has_credentials,
+    Cluster, Console, DEFAULT_LISTENER, Schemas, has_credentials,
     policy::{Entry, Keys, Protection},
     refusal, serve, sessions, start,
 };
@@ -50,6 +51,9 @@ pub struct Arguments {
     /// Forbid all changes
     #[arg(long)]
     read_only: bool,
+    /// The schema registry that decodes records. Its login goes into the file of --command-config
+    #[arg(long, value_name = "url,…")]
+    schema_registry_url: Option<String>,
 }
 
 /// Serves the console until SIGINT or SIGTERM. `read_properties` parses a properties file.
@@ -98,12 +102,21 @@ impl Arguments {
         let tls = tls.map(|keys| milena_tls::Settings::read(&keys)).transpose().map_err(io::Error::other)?;
         let tls = tls.map(|settings| Arc::new(Tls::new(settings)));
 
+        properties.extend(self.schema_registry_url.clone().map(|url| (registry::URL.to_owned(), url)));
+        let schemas = if properties.contains_key(registry::URL) {
+            let jvm = JvmOptions::of_tool().map_err(|error| refusal(error.to_string()))?;
+            Schemas::read(properties.clone(), &jvm).map_err(refusal)?
+        } else {
+            None
+        };
+
         let protection = if self.login { take_sasl(&mut properties)? } else { Protection::Open };
         let cluster = Cluster {
             bootstrap: addresses(&self.bootstrap_server).map_err(io::Error::other)?,
             settings: Settings::read(&properties).map_err(io::Error::other)?,
             protection,
             has_host_acl: Box::new(|_| false),
+            schemas,
         };
         let keys = Keys {
             listener: listener.to_owned(),

@@ -12,7 +12,7 @@ use milena_http::{Request, Response};
 use tokio::sync::Semaphore;
 
 use crate::{
-    Cluster, pages,
+    Cluster, Schemas, pages,
     policy::{Entry, Policy},
     pool::Pool,
     sessions::{self, Attempts, Sessions},
@@ -36,6 +36,7 @@ pub(crate) struct Gate {
     policy: Policy,
     /// The account of all users if there is no login. Otherwise it only holds the connection settings.
     shared: Rc<Account>,
+    schemas: Option<Schemas>,
     has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
     /// The connection options for the shell commands that pages show.
     servers: String,
@@ -52,9 +53,11 @@ impl Gate {
         if policy.entry != Entry::Open || cluster.settings.connector.tls.is_some() {
             servers += " --command-config client.properties";
         }
+        let registry = cluster.schemas.as_ref().map(|schemas| schemas.client(None));
         Self {
             policy,
-            shared: Rc::new(Account::new(Pool::new(cluster.bootstrap, cluster.settings))),
+            shared: Rc::new(Account::new(Pool::new(cluster.bootstrap, cluster.settings), registry)),
+            schemas: cluster.schemas,
             has_host_acl: cluster.has_host_acl,
             servers,
             sessions: RefCell::new(Sessions::new()),
@@ -120,7 +123,7 @@ impl Gate {
             (Entry::Open, _) => self.show(request, route, fields, None, Rc::clone(&self.shared)).await,
             (Entry::Password(mechanisms), "login") if is_post => self.log_in(request, &fields, mechanisms).await,
             (Entry::Token(token), "") if sessions::is_same(token, fields.text("token")) => {
-                self.begin("token holder", self.shared.pool.twin(), "./")
+                self.begin("token holder", None, self.shared.pool.twin(), "./")
             }
             _ => self.in_session(request, route, fields).await,
         }
@@ -204,7 +207,7 @@ impl Gate {
         tracing::info!(target: LOGGER, "User {user} logged in from {peer}");
         let is_ours = pages::is_page(next.split('?').next().unwrap_or_default());
         let next = if is_ours && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "" };
-        self.begin(user, pool, &format!("./{}", next.trim_end_matches('?')))
+        self.begin(user, Some(password), pool, &format!("./{}", next.trim_end_matches('?')))
     }
 
     /// Logs in and returns the user's pool. Returns `None` if every mechanism refuses the password.
@@ -232,8 +235,9 @@ impl Gate {
         Ok(None)
     }
 
-    fn begin(&self, user: &str, pool: Pool, next: &str) -> Response {
-        let id = self.sessions.borrow_mut().begin(user, Rc::new(Account::new(pool)), Instant::now());
+    fn begin(&self, user: &str, password: Option<&str>, pool: Pool, next: &str) -> Response {
+        let registry = self.schemas.as_ref().map(|schemas| schemas.client(password.map(|password| (user, password))));
+        let id = self.sessions.borrow_mut().begin(user, Rc::new(Account::new(pool, registry)), Instant::now());
         redirect(next).with_header("set-cookie", self.cookie(&id))
     }
 

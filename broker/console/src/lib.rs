@@ -6,15 +6,17 @@
 //! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then calls `kafka` with the user's
 //! `pool`, and renders the result with `view` and `form`. Links are relative, so any path prefix works.
 //!
-//! The console has no access to the broker's internals, stores no files, and loads nothing from other servers.
+//! The console has no access to the broker's internals, stores no files, and asks no other server than a schema registry.
 
 mod command;
+mod decoder;
 mod form;
 mod gate;
 mod kafka;
 mod pages;
 mod policy;
 mod pool;
+mod registry;
 mod sessions;
 mod view;
 mod visit;
@@ -27,6 +29,7 @@ use milena_tls::Tls;
 
 pub use command::{Arguments, run};
 pub use policy::{Keys, Protection};
+pub use registry::Schemas;
 
 use gate::Gate;
 use policy::{Entry, Policy};
@@ -47,6 +50,8 @@ pub struct Cluster {
     /// Tells whether an ACL with a host applies to a principal. Such a user is refused, because brokers see the
     /// console's address and not the browser's.
     pub has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
+    /// The schema registry, if there is one.
+    pub schemas: Option<Schemas>,
 }
 
 /// A running console. Dropping it stops it.
@@ -91,6 +96,9 @@ pub fn start(keys: &Keys, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result
 }
 
 fn serve(keys: &Keys, entry: Entry, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
+    if cluster.schemas.as_ref().is_some_and(|schemas| schemas.inherits_login) && !matches!(entry, Entry::Password(_)) {
+        return Err(refusal("basic.auth.credentials.source=SASL_INHERIT needs a console with a login"));
+    }
     let mut policy = Policy::new(keys, entry).map_err(refusal)?;
     let tls = tls.filter(|tls| policy.listener.secure && tls.settings().has_keystore());
     if policy.listener.secure && tls.is_none() {

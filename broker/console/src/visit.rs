@@ -7,11 +7,15 @@ use std::{
     time::Instant,
 };
 
-use milena_client::{Client, Error};
+use milena_client::{Client, Error, registry::Registry};
 use milena_http::{Request, Response};
 use tokio::task::AbortHandle;
 
-use crate::{pool::Pool, view::text::Text};
+use crate::{
+    decoder::{Budget, Decoder},
+    pool::Pool,
+    view::text::Text,
+};
 
 /// The name of the logger for logins and actions.
 pub(crate) const LOGGER: &str = "milena.console";
@@ -20,6 +24,7 @@ const FIELDS_MAX: usize = 64;
 /// A user's Kafka clients, and the state that the console keeps for that user only.
 pub(crate) struct Account {
     pub(crate) pool: Pool,
+    pub(crate) registry: Option<Registry>,
     /// The doctor's last report.
     pub(crate) report: RefCell<Option<(Instant, Rc<milena_doctor::Report>)>>,
     /// Whether the doctor is running.
@@ -47,9 +52,10 @@ impl Job {
 }
 
 impl Account {
-    pub(crate) fn new(pool: Pool) -> Self {
+    pub(crate) fn new(pool: Pool, registry: Option<Registry>) -> Self {
         Self {
             pool,
+            registry,
             report: RefCell::default(),
             is_examined: Cell::default(),
             lags: RefCell::default(),
@@ -99,6 +105,11 @@ impl Visit<'_> {
 
     pub(crate) fn text(&self, name: &str) -> &str {
         self.fields.text(name)
+    }
+
+    /// Creates the decoder for the records of a topic on this page.
+    pub(crate) fn decoder(&self, topic: &str) -> Decoder {
+        Decoder::new(self.account.registry.clone(), topic, Budget::PAGE)
     }
 
     pub(crate) fn is_post(&self) -> bool {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_client::{Address, Settings};
+use milena_client::{Address, Settings, registry};
 use milena_config::{Listener, ServerConfig, of_listener};
-use milena_console::{Cluster, Console, DEFAULT_LISTENER, Keys, Protection};
+use milena_console::{Cluster, Console, DEFAULT_LISTENER, Keys, Protection, Schemas};
 use milena_protocol::principal::Principal;
 use milena_server::node::Node;
 use milena_tls::Tls;
@@ -26,6 +27,8 @@ pub(super) struct ConsolePort {
     protection: Protection,
     listener_name: String,
     settings: Settings,
+    /// The registry in `console.schema.registry.url`.
+    schemas: Option<Schemas>,
     is_default: bool,
 }
 
@@ -64,7 +67,9 @@ impl ConsolePort {
             &address.parse().map_err(|reason: String| invalid(LISTENER, address, &reason))?,
             LISTENER,
         )?;
-        Ok(Some(Self { keys, tls, protection, listener_name: listener.name.clone(), settings, is_default }))
+        let schemas = Schemas::read(registry_keys(config), &config.jvm)
+            .map_err(|reason| format!("the console cannot use its schema registry: {reason}"))?;
+        Ok(Some(Self { keys, tls, protection, listener_name: listener.name.clone(), settings, schemas, is_default }))
     }
 
     /// Opens the port. The console connects to the address that this broker has registered.
@@ -82,6 +87,14 @@ impl ConsolePort {
         let own = image.brokers.get(node.id).and_then(|broker| broker.end_point(&self.listener_name));
         let own = own.ok_or_else(|| io::Error::other(format!("{} is not advertised", self.listener_name)))?;
 
+        let schemas = self.schemas.clone().or_else(|| {
+            let keys = own_registry_keys(&node.config, &own.host, &self.protection)?;
+            let warn = |reason: &String| {
+                tracing::warn!(target: "milena", "The console cannot use the schema registry of this node: {reason}");
+            };
+            Schemas::read(keys, &node.config.jvm).inspect_err(warn).ok()?
+        });
+
         let node = Arc::clone(node);
         let has_host_acl = move |principal: &str| {
             let authorizer = node.config.authorizer.as_ref().zip(Principal::parse(principal));
@@ -97,9 +110,44 @@ impl ConsolePort {
             settings: self.settings.clone(),
             protection: self.protection.clone(),
             has_host_acl: Box::new(has_host_acl),
+            schemas,
         };
         milena_console::start(&self.keys, self.tls.clone(), cluster)
     }
+}
+
+/// The keys of the console without their prefix. Among them are those of a registry's client.
+fn registry_keys(config: &ServerConfig) -> BTreeMap<String, String> {
+    let keys = config.static_config.iter();
+    keys.filter_map(|(key, value)| Some((key.strip_prefix("console.")?.to_owned(), value.clone()))).collect()
+}
+
+/// The keys of a client for this node's registry, if it has one. Such a client has no login but that of its user.
+fn own_registry_keys(
+    config: &ServerConfig,
+    advertised_host: &str,
+    protection: &Protection,
+) -> Option<BTreeMap<String, String>> {
+    let mut address: milena_http::Address = value(config, "schema.registry.listener")?.parse().ok()?;
+    let ip = address.host.parse::<IpAddr>().ok();
+    let takes_passwords = address.secure || address.host == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
+    if address.host.is_empty() || ip.is_some_and(|ip| ip.is_unspecified()) {
+        // The certificate names the advertised host.
+        let loopback = if matches!(ip, Some(IpAddr::V6(_))) { "::1" } else { "127.0.0.1" };
+        (if address.secure { advertised_host } else { loopback }).clone_into(&mut address.host);
+    }
+
+    let mut keys = registry_keys(config);
+    keys.retain(|key, _| key.starts_with("schema.registry.ssl."));
+    if keys.is_empty() {
+        let trust = config.static_config.iter().filter(|(key, _)| TRUST.iter().any(|start| key.starts_with(start)));
+        keys.extend(trust.map(|(key, value)| (format!("schema.registry.{key}"), value.clone())));
+    }
+    keys.insert(registry::URL.to_owned(), address.to_string());
+    if takes_passwords && matches!(protection, Protection::Login { .. }) {
+        keys.insert("basic.auth.credentials.source".to_owned(), "SASL_INHERIT".to_owned());
+    }
+    Some(keys)
 }
 
 /// Whether the node has SASL, client certificates or an authorizer anywhere.
@@ -132,6 +180,22 @@ mod tests {
         let base = "console.listener=http://127.0.0.1:0 listeners=PLAINTEXT://:9092,SASL_PLAINTEXT://:9094";
         let properties = base.split(' ').chain(lines.split(' ')).filter_map(|line| line.split_once('='));
         ConsolePort::read(&ServerConfig::from_properties(properties).unwrap(), Defaults::Closed).map(Option::unwrap)
+    }
+
+    #[test]
+    fn the_own_registry_gets_only_the_password_of_a_user_and_only_in_private() {
+        for (listener, url, has_password) in [
+            ("https://:8081", "https://node.test:8081", true),
+            ("http://127.0.0.1:8081", "http://127.0.0.1:8081", true),
+            ("http://0.0.0.0:8081", "http://127.0.0.1:8081", false),
+        ] {
+            let properties = [("schema.registry.listener", listener), ("console.basic.auth.user.info", "a:b")];
+            let config = ServerConfig::from_properties(properties).unwrap();
+            let keys = own_registry_keys(&config, "node.test", &Protection::Login { mechanisms: Vec::new() }).unwrap();
+            assert_eq!(keys[registry::URL], url);
+            assert_eq!(keys.contains_key("basic.auth.credentials.source"), has_password, "{listener}");
+            assert!(!keys.contains_key("basic.auth.user.info"));
+        }
     }
 
     #[test]

@@ -108,6 +108,16 @@ impl<'a> Reader<'a> {
         self.left.is_empty()
     }
 
+    /// The offsets that remain to be read.
+    pub(crate) fn position(&self) -> Ranges {
+        self.left.clone()
+    }
+
+    /// Returns to the position before the last step.
+    pub(crate) fn rewind(&mut self, position: Ranges) {
+        self.left = position;
+    }
+
     /// Sends one Fetch request to one leader, and passes each entry to `take`. A step makes progress or waits.
     pub(crate) async fn step(&mut self, pool: &Pool, mut take: impl FnMut(&Entry<'_>) -> Flow) {
         let way = |index: &i32| (self.leaders.get(index).copied(), self.unstable.contains(index));

@@ -19,7 +19,11 @@ use super::{
     dead_letter::{self, DeadLetter},
     log::{Entry, Flow, Ranges, Reader},
 };
-use crate::{pool::Pool, view::payload::snippet};
+use crate::{
+    decoder::{Decoded, Decoder},
+    pool::Pool,
+    view::decoded::{Part, Snippet},
+};
 
 const ROWS_MAX: usize = 50;
 /// After this time a search starts no new window.
@@ -28,16 +32,16 @@ const SEARCH_TIME: Duration = Duration::from_secs(2);
 const WINDOW_BYTES: usize = 8 << 20;
 const WINDOW_OFFSETS_MAX: i64 = 1 << 20;
 const PATTERN_BYTES_MAX: usize = 1 << 20;
-/// Maximum size of a value that is parsed as JSON for a field search.
+/// Maximum size of a plain value that is parsed as JSON for a field search.
 const JSON_BYTES_MAX: usize = 1 << 20;
 
 /// Selects the records that a search returns.
 pub(crate) enum Filter {
     All,
-    /// Matches a pattern in the key, the value or a header.
+    /// Matches a pattern in the key, the value, their decoded JSON or a header.
     Pattern(Regex),
-    /// Matches a header or a field of the JSON value. Holds the header's name or the field's path, and the expected
-    /// value.
+    /// Matches a header or a field of the JSON value or of the decoded key. Holds the header's name or the field's
+    /// path, and the expected value.
     Field(String, String),
     /// Matches the dead letters of the share group with this id.
     DeadLetters(String),
@@ -62,7 +66,7 @@ impl Filter {
         }
     }
 
-    pub(crate) fn accepts(&self, entry @ Entry { record, marker, .. }: &Entry<'_>) -> bool {
+    pub(crate) fn accepts(&self, entry @ Entry { record, marker, .. }: &Entry<'_>, decoded: &Decoded) -> bool {
         match self {
             Self::All => true,
             // An unreadable batch may hold a match.
@@ -71,10 +75,12 @@ impl Filter {
             Self::Pattern(pattern) => {
                 let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
                 [record.key, record.value].into_iter().chain(headers).flatten().any(|bytes| pattern.is_match(bytes))
+                    || decoded.texts().any(|json| pattern.is_match(json.as_bytes()))
             }
             Self::Field(path, wanted) => {
                 record.headers().any(|header| header.key == path.as_bytes() && header.value == Some(wanted.as_bytes()))
-                    || record.value.is_some_and(|value| has_field(value, path, wanted))
+                    || record.value.is_some_and(|value| value.len() <= JSON_BYTES_MAX && has_field(value, path, wanted))
+                    || decoded.texts().any(|json| has_field(json.as_bytes(), path, wanted))
             }
             Self::DeadLetters(group) => dead_letter::is_of_group(record, group),
         }
@@ -83,7 +89,7 @@ impl Filter {
 
 fn has_field(json: &[u8], path: &str, wanted: &str) -> bool {
     let parse = |json| serde_json::from_slice::<Value>(json).ok();
-    let Some(value) = Some(json).filter(|json| json.len() <= JSON_BYTES_MAX).and_then(parse) else { return false };
+    let Some(value) = parse(json) else { return false };
     let field = value.get(path).or_else(|| value.pointer(&format!("/{}", path.replace('.', "/"))));
     field.is_some_and(|field| field.as_str() == Some(wanted) || parse(wanted.as_bytes()).as_ref() == Some(field))
 }
@@ -107,8 +113,8 @@ pub(crate) struct Row {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
-    pub(crate) key: Option<String>,
-    pub(crate) value: Option<String>,
+    pub(crate) key: Option<Snippet>,
+    pub(crate) value: Option<Snippet>,
     pub(crate) marker: Option<&'static str>,
     pub(crate) outcome: Option<&'static str>,
     /// Empty unless the filter is [`Filter::DeadLetters`].
@@ -132,7 +138,14 @@ struct Scanned {
     frontier: Option<i64>,
 }
 
-pub(crate) async fn search(pool: &Pool, topic: &Topic, mut left: Ranges, order: Order, filter: &Filter) -> Found {
+pub(crate) async fn search(
+    pool: &Pool,
+    topic: &Topic,
+    mut left: Ranges,
+    order: Order,
+    filter: &Filter,
+    decoder: &mut Decoder,
+) -> Found {
     let (began, mut failures) = (Instant::now(), BTreeMap::new());
     let mut scanned: BTreeMap<i32, Scanned> = left.keys().map(|partition| (*partition, Scanned::default())).collect();
     let mut width = (2500 / left.len().max(1)).clamp(2, ROWS_MAX + 1) as i64;
@@ -145,7 +158,16 @@ pub(crate) async fn search(pool: &Pool, topic: &Topic, mut left: Ranges, order: 
         }
         let (mut reader, mut found) = (Reader::new(topic, windows.clone()), BTreeMap::new());
         while !reader.is_done() {
-            reader.step(pool, |entry| keep(found.entry(entry.partition).or_default(), entry, order, filter)).await;
+            let take = |entry: &Entry<'_>| {
+                let decoded = if entry.marker.is_none() { decoder.record(&entry.record) } else { Decoded::default() };
+                let flow = keep(found.entry(entry.partition).or_default(), entry, &decoded, order, filter);
+                if flow == Flow::Continue && decoder.needs_pause() { Flow::Pause } else { flow }
+            };
+            reader.step(pool, take).await;
+        }
+        // The same windows are read again with the schemas that were missing.
+        if decoder.fetch().await {
+            continue;
         }
 
         for (partition, window) in windows {
@@ -200,16 +222,23 @@ fn window(range: &Range<i64>, width: i64, order: Order) -> Range<i64> {
 }
 
 /// Keeps a matching entry. A partition keeps one more row than a page shows, which marks the start of the next page.
-fn keep(Scanned { rows, frontier }: &mut Scanned, entry: &Entry<'_>, order: Order, filter: &Filter) -> Flow {
+fn keep(
+    Scanned { rows, frontier }: &mut Scanned,
+    entry: &Entry<'_>,
+    decoded: &Decoded,
+    order: Order,
+    filter: &Filter,
+) -> Flow {
     let Entry { partition, ref record, marker, outcome } = *entry;
     if order == Order::OldestFirst || frontier.is_none() {
         *frontier = Some(order.rank(record.timestamp));
     }
-    if !filter.accepts(entry) {
+    if !filter.accepts(entry, decoded) {
         return Flow::Continue;
     }
 
-    let (key, value) = (record.key.map(snippet), record.value.map(snippet));
+    let key = record.key.map(|key| Snippet::new(Part::Key, key, decoded.key.as_ref()));
+    let value = record.value.map(|value| Snippet::new(Part::Value, value, decoded.value.as_ref()));
     let letter = if matches!(filter, Filter::DeadLetters(_)) { DeadLetter::of(record) } else { DeadLetter::default() };
     let (offset, timestamp) = (record.offset, record.timestamp);
     let row = Row { partition, offset, timestamp, key, value, marker, outcome, letter };

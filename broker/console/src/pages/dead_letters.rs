@@ -116,8 +116,8 @@ fn row(topic: &Topic, row: &Row) -> Markup {
                 @if let Some(marker) = row.marker { (badge("plain", marker)) }
                 @if let Some(cause) = &letter.cause { (Text(cause)) }
             }
-            td.wrap { @if let Some(key) = &row.key { code { (Text(key)) } } }
-            td.wrap { @if let Some(value) = &row.value { code { (Text(value)) } } }
+            td.wrap { @if let Some(key) = &row.key { code { (key) } } }
+            td.wrap { @if let Some(value) = &row.value { code { (value) } } }
         }
     }
 }

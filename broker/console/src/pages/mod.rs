@@ -4,6 +4,7 @@ mod brokers;
 mod clients;
 mod configs;
 mod dead_letters;
+mod encoding;
 mod group_actions;
 mod groups;
 mod mirrors;
@@ -15,6 +16,7 @@ mod records;
 mod search;
 mod security;
 mod security_actions;
+mod subjects;
 mod topic;
 mod topic_actions;
 mod topics;
@@ -46,6 +48,8 @@ const PAGES: &[(&str, Handler)] = routes! {
     "export" => records::export,
     "record" => record::show,
     "download" => record::download,
+    "subjects" => subjects::list,
+    "subject" => subjects::show,
     "groups" => groups::list,
     "group" => groups::show,
     "dead-letters" => dead_letters::show,

@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use maud::html;
 use milena_http::Response;
 
-use super::{Outcome, record, topic_actions::partition_field};
+use super::{Outcome, encoding::Encoding, record, topic_actions::partition_field};
 use crate::{
     form::Form,
     kafka::{
@@ -30,6 +30,8 @@ pub(super) async fn new(visit: &Visit<'_>) -> Outcome {
     let encodings = [("text", "Text"), ("base64", "Base64"), ("tombstone", "Tombstone: no value")];
     let encoding = form.choice("encoding", "Key and value are", encodings);
     let value = form.area("value", "Value");
+    let schemas = Box::pin(Encoding::add_fields(visit, &mut form, name)).await;
+    let schemas = if encoding == "base64" { Encoding::default() } else { schemas };
     let lines = form.area("headers", "Headers");
     form.hint("One on each line, as name=value.");
 
@@ -44,14 +46,17 @@ pub(super) async fn new(visit: &Visit<'_>) -> Outcome {
     let header = |line: &str| line.split_once('=').map(|(key, value)| (key.into(), Some(value.into())));
     let headers: Option<Vec<_>> = lines.map(header).collect();
     form.require("headers", headers.is_some(), "Write each line as name=value.");
-    let content = Content { key, value, headers: headers.unwrap_or_default() };
+    let mut content = Content { key, value, headers: headers.unwrap_or_default() };
     form.require("headers", content.headers.len() <= HEADERS_MAX, "These are too many.");
-    if let Some((line, properties)) = as_line(&content).filter(|_| partition.is_none()) {
+    if let Some((line, properties)) = as_line(&content).filter(|_| partition.is_none() && schemas.is_plain()) {
         let properties = properties.into_iter().flat_map(|property| ["--reader-property", property]);
         form.command("console-producer", &["--topic", name].into_iter().chain(properties).collect::<Vec<_>>());
         form.pipe(&line);
     }
 
+    if form.is_ready() {
+        Box::pin(schemas.apply(visit, &mut form, &mut content)).await;
+    }
     let sent = send(visit, &mut form, &topic, partition, &content, "value").await;
     Ok(sent.unwrap_or_else(|| form.show("Produce")))
 }

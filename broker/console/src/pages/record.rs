@@ -1,20 +1,23 @@
-//! Shows one record, and downloads its raw bytes.
+//! Shows one record, and downloads its raw bytes or its decoded JSON.
 
-use maud::html;
+use maud::{Markup, html};
 use milena_client::Error;
 use milena_http::Response;
+use milena_schema::{Format, wire::SchemaId};
 
 use super::{Outcome, records::attachment, still};
 use crate::{
+    decoder::{Basis, Decoded, Reading},
     kafka::{
         cluster::Layout,
         log::{self, Content, Stored},
     },
     view::{
         self,
+        decoded::{Part, interpret},
         frame::heading,
         payload::{SNIPPET_BYTES_MAX, preview, snippet},
-        text::{self, Text, bytes},
+        text::{self, Lines, Text, bytes},
     },
     visit::{Visit, link, missing},
 };
@@ -30,23 +33,47 @@ pub(super) async fn read(visit: &Visit<'_>) -> Result<Stored, Error> {
     log::one(visit.pool(), &topic, partition, offset).await
 }
 
+async fn decode(visit: &Visit<'_>, Content { key, value, headers }: &Content) -> Decoded {
+    let mut decoder = visit.decoder(visit.text("name"));
+    loop {
+        let headers = headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref()));
+        let decoded = decoder.decode(key.as_deref(), value.as_deref(), headers);
+        if !decoder.fetch().await {
+            return decoded;
+        }
+    }
+}
+
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let Stored { content, timestamp, marker } = read(visit).await?;
     let place = ["name", "partition", "offset"].map(|parameter| (parameter, visit.text(parameter)));
     let [(_, name), (_, partition), (_, offset)] = place;
     let to = |route, more: &[(&str, &str)]| link(route, &[&place, more].concat());
     let format = visit.text("format");
+    let decoded = if marker.is_none() { decode(visit, &content).await } else { Decoded::default() };
 
-    let part = |title: &str, part: &str, payload: Option<&[u8]>| {
+    let part = |part: Part, payload: Option<&[u8]>, reading: Option<&Reading>| {
+        let (title, parameter) = if part == Part::Key { ("Key", "key") } else { ("Value", "value") };
+        let data = payload.filter(|_| marker.is_none());
+        let (label, text) = data.map(|data| interpret(part, data, reading)).unwrap_or_default();
+        let text = text.filter(|_| !matches!(format, "text" | "hex"));
         html! {
             h3 {
                 (title)
                 @if let Some(payload) = payload {
                     span.faint { (bytes(payload.len() as f64)) }
-                    a href=(to("download", &[("part", part)])) download { "Download" }
+                    @if let Some(label) = &label { (view::badge("plain", label)) }
+                    a href=(to("download", &[("part", parameter)])) download { "Download" }
+                }
+                @if let Some(reading) = reading {
+                    @if reading.content.is_some() {
+                        a href=(to("download", &[("part", parameter), ("as", "json")])) download { "Download JSON" }
+                    }
+                    @if let Some(schema) = schema_link(visit, reading) { a href=(schema) { "Schema" } }
                 }
             }
-            (preview(payload, format))
+            @if let Some(reading) = reading { (explanation(reading)) }
+            (preview(text.as_ref().map(String::as_bytes).or(payload), format))
         }
     };
     let (headers, more) = view::first(&content.headers);
@@ -80,8 +107,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
                     None => (view::action(visit, "small", "Send again", &to("send-again", &[]))),
                 }
             }
-            (part("Key", "key", content.key.as_deref()))
-            (part("Value", "value", content.value.as_deref()))
+            (part(Part::Key, content.key.as_deref(), decoded.key.as_ref()))
+            (part(Part::Value, content.value.as_deref(), decoded.value.as_ref()))
             (view::table(&["Header", "Value"], headers, html! {})) (more)
         }
     };
@@ -91,14 +118,50 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(still(visit, &title, html! { (heading(Some((&above, name)), &title, html! {})) (view::card("", detail)) }))
 }
 
+/// A registry finds the versions of an id. For a GUID the link leads to the subjects of the topic.
+fn schema_link(visit: &Visit<'_>, reading: &Reading) -> Option<String> {
+    (reading.basis == Basis::Schema).then(|| match reading.id {
+        SchemaId::Id(id) => link("subjects", &[("schema", &id.to_string())]),
+        SchemaId::Guid(_) => link("subjects", &[("q", visit.text("name"))]),
+    })
+}
+
+/// Says why a key or a value is shown without its schema.
+fn explanation(Reading { id, content, basis }: &Reading) -> Markup {
+    let (verdict, reason) = match basis {
+        Basis::Schema => return Markup::default(),
+        Basis::NoRegistry => ("which is unknown", "the console has no schema registry"),
+        Basis::Unavailable(reason) => ("which cannot be read", reason.as_str()),
+        Basis::Mismatch(reason) => ("which does not decode them", reason.as_str()),
+    };
+    let has_numbers = matches!(content, Some((Format::Protobuf, _)));
+    html! {
+        p.faint {
+            "These bytes seem to name schema " (id.to_string()) ", " (verdict) ": " (Lines(reason)) "."
+            @if has_numbers { " Their Protobuf fields have numbers instead of names." }
+        }
+    }
+}
+
 pub(super) async fn download(visit: &Visit<'_>) -> Outcome {
-    let Content { key, value, headers } = read(visit).await?.content;
+    let content = read(visit).await?.content;
+    if visit.text("as") == "json" {
+        let Decoded { key, value } = decode(visit, &content).await;
+        let reading = if visit.text("part") == "key" { key } else { value };
+        let (_, json) = reading.and_then(|it| it.content).ok_or_else(|| missing("This cannot be decoded."))?;
+        return Ok(file(visit, "json", json.into_bytes()));
+    }
+
+    let Content { key, value, headers } = content;
     let (part, payload) = match visit.text("part").parse() {
         Ok(index) => ("header", headers.into_iter().nth(index).and_then(|(_, value)| value)),
         Err(_) if visit.text("part") == "key" => ("key", key),
         Err(_) => ("value", value),
     };
-    let name = format!("{}-{}-{}.{part}", visit.text("name"), visit.text("partition"), visit.text("offset"));
-    let response = Response::new(200, "application/octet-stream", payload.unwrap_or_default());
-    Ok(response.with_header("content-disposition", attachment(&name)))
+    Ok(file(visit, part, payload.unwrap_or_default()))
+}
+
+fn file(visit: &Visit<'_>, extension: &str, content: Vec<u8>) -> Response {
+    let name = format!("{}-{}-{}.{extension}", visit.text("name"), visit.text("partition"), visit.text("offset"));
+    Response::new(200, "application/octet-stream", content).with_header("content-disposition", attachment(&name))
 }

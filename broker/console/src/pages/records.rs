@@ -11,6 +11,7 @@ use futures_util::future::join;
 use maud::{Markup, html};
 use milena_client::{Error, error::code, timestamp};
 use milena_http::{Chunks, Response};
+use milena_schema::Format;
 use serde_json::Value;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
@@ -19,6 +20,7 @@ use tokio::{
 
 use super::Outcome;
 use crate::{
+    decoder::{Basis, Budget, Decoded, Decoder, Reading},
     kafka::{
         cluster::{Layout, Topic},
         log::{Entry, Flow, RETRY, Ranges, Reader},
@@ -26,7 +28,8 @@ use crate::{
     },
     view::{
         self, badge,
-        text::{self, Lines, TIME_FORMS, Text, count, now_ms, parse_time},
+        decoded::Snippet,
+        text::{self, Lines, TIME_FORMS, count, now_ms, parse_time},
     },
     visit::{Account, Visit, link},
 };
@@ -38,6 +41,7 @@ const EXPORT_CHUNK_BYTES: usize = 2 << 20;
 const EXPORT_PATIENCE: Duration = Duration::from_mins(1);
 /// How long an export waits for leaders before it begins. Meanwhile the browser shows nothing.
 const EXPORT_START_PATIENCE: Duration = Duration::from_secs(15);
+const UNDECODED: &str = "Some records are shown and searched without their schemas: ";
 static EXPORTS: Semaphore = Semaphore::const_new(4);
 
 /// A search for records, parsed from the parameters of a request.
@@ -102,6 +106,8 @@ impl Query {
 pub(super) struct Page {
     pub(super) rows: Vec<Row>,
     pub(super) failures: BTreeMap<i32, Error>,
+    /// Why records are shown and searched without their schemas.
+    undecoded: Option<String>,
     /// The link to the next page, if offsets are left.
     pub(super) next: Option<String>,
     /// The number of offsets that this page and the pages before it have read.
@@ -118,8 +124,9 @@ impl Page {
             |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
         let read_before = visit.text("read").parse().unwrap_or(0).max(0);
         let all = offsets(&ranges).saturating_add(read_before);
+        let mut decoder = visit.decoder(&topic.name);
         let Found { rows, mut left, mut failures } =
-            search(visit.pool(), topic, ranges, query.order, &query.filter).await;
+            search(visit.pool(), topic, ranges, query.order, &query.filter, &mut decoder).await;
         let searched = all - offsets(&left);
 
         // The next page tries the partitions without a leader again.
@@ -128,12 +135,17 @@ impl Page {
         left.extend(query.failures.keys().filter_map(|index| Some((*index, unread(index)?))));
         failures.append(&mut query.failures);
 
-        let next = (!left.is_empty())
-            .then(|| visit.link_with(&[("rest", &write_ranges(&left)), ("read", &searched.to_string())]));
-        Self { rows, failures, next, searched, all }
+        // The script replaces the notes with those of the next page, so the link keeps this one.
+        let earlier = || visit.fields.get("undecoded").map(|_| "search again from the start".to_owned());
+        let undecoded = decoder.problem.or_else(earlier);
+        let mark = if undecoded.is_some() { "1" } else { "" };
+        let next = (!left.is_empty()).then(|| {
+            visit.link_with(&[("rest", &write_ranges(&left)), ("read", &searched.to_string()), ("undecoded", mark)])
+        });
+        Self { rows, failures, undecoded, next, searched, all }
     }
 
-    /// Renders a note if the page has rows although some partitions cannot be read.
+    /// Renders a note if the page has rows although some partitions cannot be read, and one if schemas are missing.
     pub(super) fn warning(&self) -> Markup {
         html! {
             @if let Some((index, error)) = self.failures.first_key_value().filter(|_| !self.rows.is_empty()) {
@@ -142,6 +154,7 @@ impl Page {
                     "Partition " (index) ": " (Lines(&error.message))
                 }
             }
+            @if let Some(reason) = &self.undecoded { p.notice.warn { (UNDECODED) (Lines(reason)) } }
         }
     }
 
@@ -196,7 +209,8 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
 pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
     let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
     let query = Query::read(visit, &topic).await.map_err(invalid)?;
-    let found = search(visit.pool(), &topic, query.within(visit.text("rest")), Order::NewestFirst, &query.filter).await;
+    let (ranges, mut decoder) = (query.within(visit.text("rest")), visit.decoder(&topic.name));
+    let found = search(visit.pool(), &topic, ranges, Order::NewestFirst, &query.filter, &mut decoder).await;
 
     // A partition that failed keeps its position.
     let mut rest = read_ranges(visit.text("rest"));
@@ -204,6 +218,7 @@ pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
     let rows = html! {
         .rows data-rest=(write_ranges(&rest)) {
             @for it in &found.rows { (row(&topic, it)) }
+            @if let Some(reason) = &decoder.problem { p.gap { (UNDECODED) (Lines(reason)) } }
             @if found.left.keys().any(|index| !found.failures.contains_key(index)) {
                 p.gap { "Records arrive faster than they are shown. Some are left out here." }
             }
@@ -247,15 +262,24 @@ pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
 async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: Chunks, _turn: SemaphorePermit<'_>) {
     let mut reader = Reader::new(&topic, query.ranges);
     reader.patience = EXPORT_PATIENCE;
+    let mut decoder = Decoder::new(account.registry.clone(), &topic.name, Budget::EXPORT);
     while !reader.is_done() {
-        let mut lines = String::new();
+        let (mut lines, position) = (String::new(), reader.position());
         let take = |entry: &Entry<'_>| {
-            if (entry.marker.is_none() || entry.is_unreadable()) && query.filter.accepts(entry) {
-                write_line(&mut lines, entry);
+            if entry.marker.is_none() || entry.is_unreadable() {
+                let decoded = decoder.record(&entry.record);
+                // A record that cannot be decoded now may be a match.
+                if decoded.lacks_schema() || query.filter.accepts(entry, &decoded) {
+                    write_line(&mut lines, entry, &decoded);
+                }
             }
-            if lines.len() < EXPORT_CHUNK_BYTES { Flow::Continue } else { Flow::Pause }
+            if lines.len() < EXPORT_CHUNK_BYTES && !decoder.needs_pause() { Flow::Continue } else { Flow::Pause }
         };
         reader.step(&account.pool, take).await;
+        if decoder.fetch().await && reader.failures.is_empty() {
+            reader.rewind(position);
+            continue;
+        }
 
         if chunks.send(lines).await.is_err() {
             return;
@@ -266,7 +290,7 @@ async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: C
     }
 }
 
-fn write_line(lines: &mut String, Entry { partition, record, marker, outcome }: &Entry<'_>) {
+fn write_line(lines: &mut String, Entry { partition, record, marker, outcome }: &Entry<'_>, decoded: &Decoded) {
     let field = |name: &str, bytes: Option<&[u8]>| match bytes.map(|bytes| plain_text(bytes).ok_or(bytes)) {
         None => format!(r#""{name}":null"#),
         Some(Ok(text)) => format!(r#""{name}":{}"#, Value::from(text)),
@@ -278,12 +302,26 @@ fn write_line(lines: &mut String, Entry { partition, record, marker, outcome }: 
         return lines.extend([&*place, r#""unread":""#, reason, "\"}\n"]);
     }
     let kind = outcome.map(|outcome| format!(r#""transactional":true,"outcome":"{outcome}","#)).unwrap_or_default();
-    lines.extend([&*place, &kind, &field("key", record.key), ",", &field("value", record.value), r#","headers":["#]);
+    lines.extend([&*place, &kind, &field("key", record.key), ",", &field("value", record.value)]);
+    for (name, reading) in [("key", &decoded.key), ("value", &decoded.value)] {
+        lines.extend(reading.as_ref().and_then(|reading| schema_fields(name, reading)));
+    }
+    lines.push_str(r#","headers":["#);
     for (index, header) in record.headers().enumerate() {
         let start = if index == 0 { "{" } else { ",{" };
         lines.extend([start, &field("key", Some(header.key)), ",", &field("value", header.value), "}"]);
     }
     lines.push_str("]}\n");
+}
+
+/// The fields of a line for a key or a value with a schema. The export has no guess except JSON behind an id.
+fn schema_fields(name: &str, Reading { id, content, basis }: &Reading) -> Option<String> {
+    let (suffix, json) = match (content, basis) {
+        (Some((_, json)), Basis::Schema) | (Some((Format::Json, json)), _) => ("Json", json.clone()),
+        (_, Basis::Unavailable(reason)) => ("SchemaError", Value::from(reason.as_str()).to_string()),
+        _ => return None,
+    };
+    Some(format!(r#","{name}Schema":"{id}","{name}{suffix}":{json}"#))
 }
 
 /// Returns the bytes as text, unless they contain control characters, which JSON would make six times as long.
@@ -330,8 +368,7 @@ fn controls(visit: &Visit<'_>, problem: Option<&(&str, String)>) -> Markup {
 fn row(topic: &Topic, row: &Row) -> Markup {
     let (partition, offset) = (row.partition.to_string(), row.offset.to_string());
     let record = link("record", &[("name", &topic.name), ("partition", &partition), ("offset", &offset)]);
-    let shown =
-        |text: &Option<String>| html! { @match text { Some(text) => (Text(text)), None => i.faint { "null" }, } };
+    let shown = |text: &Option<Snippet>| html! { @match text { Some(text) => (text), None => i.faint { "null" }, } };
     html! {
         details.record data-load=(record) {
             summary {

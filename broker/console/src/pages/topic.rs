@@ -23,7 +23,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let (layout, topic) = Layout::of_topic(visit.pool(), name).await?;
     let note = mirrors::note(visit, name).await;
     let to = |route| link(route, &[("name", name)]);
+    let subjects = visit.account.registry.is_some().then(|| link("subjects", &[("q", name)]));
     let actions = html! {
+        @if let Some(subjects) = &subjects { a.button href=(subjects) { "Schemas" } }
         (action(visit, "", "Add partitions", &to("add-partitions")))
         (action(visit, "risky", "Delete records", &to("delete-records")))
         (action(visit, "risky", "Delete topic", &to("delete-topic")))

@@ -6,9 +6,10 @@ use super::text::{Lines, Text};
 use crate::visit::Visit;
 
 /// The navigation entries: route, label, child routes, and an icon as an SVG path in a 24 by 24 box.
-const SECTIONS: [(&str, &str, &[&str], &str); 6] = [
+const SECTIONS: [(&str, &str, &[&str], &str); 7] = [
     ("", "Overview", &["mirrors"], "M3 12h4l3-8 4 16 3-8h4"),
     ("topics", "Topics", &["topic", "record"], "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
+    ("subjects", "Schemas", &["subject"], "M6 3h8l5 5v13H6zM14 3v5h5M9 13h7M9 17h7"),
     (
         "groups",
         "Groups",
@@ -78,6 +79,7 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
     let mut done = visit.text("done").split('.');
     let report = done.next().and_then(|done| REPORTS.iter().find(|(action, _)| *action == done));
     let place: Vec<i64> = done.take(2).filter_map(|number| number.parse().ok()).collect();
+    let sections = SECTIONS.into_iter().filter(|(route, ..)| *route != "subjects" || visit.account.registry.is_some());
     let body = html! {
         aside {
             a.brand href="./" { img src="icon.svg" alt=""; "Milena" }
@@ -86,7 +88,7 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
                 kbd { "/" }
             }
             nav {
-                @for (route, label, below, icon) in SECTIONS {
+                @for (route, label, below, icon) in sections {
                     @let is_here = visit.route == route || below.contains(&visit.route);
                     a href={ "./" (route) } aria-current=[is_here.then_some("page")] {
                         svg viewBox="0 0 24 24" aria-hidden="true" { path d=(icon) {} }

@@ -1,6 +1,8 @@
 //! Components for rendering pages. This module does no IO.
 
 pub(crate) mod chart;
+pub(crate) mod decoded;
+pub(crate) mod difference;
 pub(crate) mod frame;
 pub(crate) mod payload;
 pub(crate) mod text;
@@ -36,7 +38,7 @@ pub(crate) fn status_of(error: &Error) -> u16 {
         403
     } else if is(&["NotFoundException", "UnknownTopicOrPartitionException", "InvalidTopicException"]) {
         404
-    } else if error.is_retriable || is(&["TimeoutException", "AuthenticationException"]) {
+    } else if error.is_retriable || is(&["TimeoutException", "AuthenticationException", "SchemaRegistryException"]) {
         502
     } else {
         400
@@ -48,6 +50,7 @@ pub(crate) fn failure(error: &Error) -> Markup {
     let title = match status_of(error) {
         403 => "You lack the permission to see this",
         404 => "Not found",
+        502 if error.class.ends_with("SchemaRegistryException") => "The schema registry cannot be read",
         502 => "The cluster does not answer",
         _ => "This is not available",
     };

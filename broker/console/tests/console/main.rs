@@ -14,6 +14,7 @@ mod http;
 mod mirrors;
 mod reading;
 mod safety;
+mod schemas;
 mod setup;
 
 use std::{env, fs, process::Command};

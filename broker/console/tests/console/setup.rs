@@ -18,7 +18,7 @@ pub(crate) fn keys() -> Keys {
 
 pub(crate) fn cluster(bootstrap: &str, protection: Protection) -> Cluster {
     let (bootstrap, settings) = (addresses(bootstrap).unwrap(), Settings::read(&BTreeMap::new()).unwrap());
-    Cluster { bootstrap, settings, protection, has_host_acl: Box::new(|_| false) }
+    Cluster { bootstrap, settings, protection, has_host_acl: Box::new(|_| false), schemas: None }
 }
 
 pub(crate) fn open_console(nodes: &Nodes, keys: &Keys) -> Console {

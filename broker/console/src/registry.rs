@@ -1,0 +1,134 @@
+//! The schema registry of a console, and the subjects that a user may see in it.
+//!
+//! The console only reads from a registry. It uses one configured login for all users, or the password of each user.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use milena_client::{
+    Error,
+    error::code,
+    registry::{Registry, RegistryError, topic_of},
+};
+use milena_sasl::JvmOptions;
+use milena_schema::Json;
+use tokio::time::timeout;
+
+use crate::visit::{Visit, missing};
+
+const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
+/// Time limit for a request without which there is no page.
+const READ_TIME: Duration = Duration::from_secs(5);
+const TOPICS_PER_REQUEST: usize = 1000;
+/// A longer subject is not shown.
+const SUBJECT_BYTES_MAX: usize = 1000;
+const INVALID_TOPIC: i16 = 17;
+
+/// The registry in which a console finds schemas.
+#[derive(Debug, Clone)]
+pub struct Schemas {
+    registry: Registry,
+    /// Whether the registry gets the password of each user.
+    pub(crate) inherits_login: bool,
+}
+
+impl Schemas {
+    /// Reads the keys of Confluent's clients. With `basic.auth.credentials.source=SASL_INHERIT`, the registry gets the
+    /// password of each user. Returns `None` if the keys name no registry.
+    ///
+    /// # Errors
+    /// Fails if a value cannot be used, or the users' passwords would not be encrypted.
+    pub fn read(mut properties: BTreeMap<String, String>, jvm: &JvmOptions) -> Result<Option<Self>, String> {
+        let inherits_login = properties.get(CREDENTIALS_SOURCE).is_some_and(|source| source.trim() == "SASL_INHERIT");
+        properties.retain(|key, _| !inherits_login || key != CREDENTIALS_SOURCE);
+        let registry = Registry::under(&properties, jvm).map_err(|error| error.message)?;
+        if inherits_login && registry.as_ref().is_some_and(|registry| !registry.is_private()) {
+            return Err("passwords would cross the network unencrypted: SASL_INHERIT needs https or a loopback \
+                        address in schema.registry.url"
+                .to_owned());
+        }
+        Ok(registry.map(|registry| Self { registry, inherits_login }))
+    }
+
+    /// Returns the client for a user with this name and password, or for a console without a login.
+    pub(crate) fn client(&self, login: Option<(&str, &str)>) -> Registry {
+        match login.filter(|_| self.inherits_login) {
+            Some((user, password)) => self.registry.of_user(user, password),
+            None => self.registry.clone(),
+        }
+    }
+}
+
+/// Returns the user's client of the registry.
+pub(crate) fn of<'a>(visit: &'a Visit<'_>) -> Result<&'a Registry, Error> {
+    visit.account.registry.as_ref().ok_or_else(|| missing("The console has no schema registry."))
+}
+
+/// Sends a GET.
+pub(crate) async fn get(visit: &Visit<'_>, path: &str) -> Result<Json, Error> {
+    get_within(visit, path, READ_TIME).await
+}
+
+pub(crate) async fn get_within(visit: &Visit<'_>, path: &str, time: Duration) -> Result<Json, Error> {
+    match timeout(time, of(visit)?.call("GET", path, None)).await {
+        Ok(answer) => answer.map_err(|error| failure(&error)),
+        Err(_) => Err(Error::local("SchemaRegistryException", "The registry does not answer in time.")),
+    }
+}
+
+pub(crate) fn failure(error: &RegistryError) -> Error {
+    let class = match error.status {
+        Some(404 | 422) => "ResourceNotFoundException",
+        Some(401 | 403) => "AuthorizationException",
+        _ => "SchemaRegistryException",
+    };
+    Error::local(class, format!("Schema registry: {error}"))
+}
+
+/// Keeps the subjects whose topic the user may describe. The topic need not exist.
+pub(crate) async fn visible<'a>(visit: &Visit<'_>, mut subjects: Vec<&'a str>) -> Result<Vec<&'a str>, Error> {
+    subjects.retain(|subject| subject.len() <= SUBJECT_BYTES_MAX);
+    let topics: BTreeSet<&str> = subjects.iter().copied().map(topic_of).collect();
+    let topics: Vec<&str> = topics.into_iter().collect();
+
+    // A broker checks the permission before the name.
+    let allowing = [0, code::UNKNOWN_TOPIC_OR_PARTITION, code::LEADER_NOT_AVAILABLE, INVALID_TOPIC];
+    let mut allowed: BTreeSet<String> = BTreeSet::new();
+    for names in topics.chunks(TOPICS_PER_REQUEST) {
+        let answer = visit.pool().read(async |client| client.metadata(Some(names)).await).await?;
+        let rows = answer.topics.iter().filter(|topic| allowing.contains(&topic.error_code));
+        allowed.extend(rows.filter_map(|topic| Some(topic.name.as_ref()?.to_string())));
+    }
+    subjects.retain(|subject| allowed.contains(topic_of(subject)));
+    Ok(subjects)
+}
+
+/// Fails unless the user may see the subject.
+pub(crate) async fn check_visible(visit: &Visit<'_>, subject: &str) -> Result<(), Error> {
+    of(visit)?;
+    if subject.is_empty() {
+        return Err(missing("The link names no subject."));
+    }
+    if visible(visit, vec![subject]).await?.is_empty() {
+        return Err(Error::local("AuthorizationException", "You need Describe on the topic of this subject."));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_passwords_of_users_need_an_encrypted_or_a_local_registry() {
+        let read = |url: &str, source: &str| {
+            let keys = [("schema.registry.url", url), (CREDENTIALS_SOURCE, source)];
+            Schemas::read(keys.map(|(key, value)| (key.to_owned(), value.to_owned())).into(), &JvmOptions::default())
+        };
+        assert!(read("http://127.0.0.1:1", "SASL_INHERIT").unwrap().unwrap().inherits_login);
+        assert!(read("http://127.0.0.1:1,http://a.test", "SASL_INHERIT").is_err());
+        assert!(!read("http://a.test", "USER_INFO").unwrap().unwrap().inherits_login);
+    }
+}
