@@ -1,1 +1,24 @@
 //! The schema registry: the records of its topic, the image that they make, and the answers of the REST API.
+//!
+//! [`Image::apply`] takes the records in the order of the log. [`Image::answer`] changes nothing: it returns a response, and the
+//! records that must be committed before the response leaves. One id never names two schemas. `docs/schemas-api.md` has the formats.
+
+mod answer;
+mod contract;
+mod definition;
+mod image;
+mod level;
+mod members;
+mod record;
+mod request;
+mod response;
+mod subject;
+#[cfg(test)]
+mod tests;
+mod words;
+
+pub use answer::{Outcome, Settings};
+pub use image::{Image, Notes};
+pub use level::Level;
+pub use request::{Need, Request};
+pub use response::Response;

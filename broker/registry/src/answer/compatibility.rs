@@ -1,0 +1,107 @@
+//! Compares a new schema with the versions of its subject.
+
+use milena_schema::{Incompatibility, Json, Origin, Schema};
+
+use super::Call;
+use crate::contract::Contract;
+use crate::level::Level;
+use crate::members::object;
+use crate::record::Version;
+use crate::request::{Offer, Which};
+use crate::response::Response;
+
+/// Maximum number of problems that an answer names for each direction.
+const PROBLEMS_MAX: usize = 20;
+
+impl Call<'_> {
+    pub(super) fn test_compatibility(
+        &self,
+        subject: &str,
+        which: Option<Which>,
+        offer: &Offer,
+    ) -> Result<Json, Response> {
+        let only = match which {
+            Some(Which::Number(number)) => {
+                Some(self.version(subject, Which::Number(number), false).map_err(|_| Response::no_version(number))?)
+            }
+            Some(Which::Latest) => self.newest(subject, false).next(),
+            None => None,
+        };
+        let sought = self.sought(subject, offer)?;
+        let schema = self.image.parse(subject, &sought.definition, Origin::New).map_err(Response::invalid_schema)?;
+        let problems = self.problems(subject, &schema, &self.completed(&sought), only);
+
+        let is_compatible = Json::Bool(problems.is_empty());
+        let messages = Json::Array(problems.into_iter().map(Json::String).collect());
+        let messages = self.request.has("verbose").then_some(("messages", messages));
+        Ok(object([("is_compatible", is_compatible)].into_iter().chain(messages)))
+    }
+
+    pub(super) fn check_compatibility(&self, subject: &str, new: &Schema, contract: &Contract) -> Result<(), Response> {
+        let problems = self.problems(subject, new, contract, None);
+        if problems.is_empty() {
+            return Ok(());
+        }
+        let details = problems.join("; ");
+        let message = format!(
+            "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{details}]"
+        );
+        Err(Response::error(409, 409, message))
+    }
+
+    /// The problems with the newest version that has any.
+    fn problems(&self, subject: &str, new: &Schema, contract: &Contract, only: Option<&Version>) -> Vec<String> {
+        let level = self.level(subject);
+        if level == Level::None {
+            return Vec::new();
+        }
+        let setting = |name| self.config(subject, name).and_then(Json::as_str);
+        let is_lenient = setting("compatibilityPolicy").is_some_and(|policy| policy.eq_ignore_ascii_case("LENIENT"));
+        let group = |contract: &Contract| setting("compatibilityGroup").and_then(|name| contract.property(name));
+
+        self.newest(subject, false)
+            .filter(|old| only.is_none_or(|only| only.place == old.place))
+            .filter(|old| group(&old.definition.contract) == group(contract))
+            .take(if level.is_transitive() { usize::MAX } else { 1 })
+            .map(|old| self.problems_with(old, new, level, is_lenient))
+            .find(|problems| !problems.is_empty())
+            .unwrap_or_default()
+    }
+
+    fn problems_with(&self, old: &Version, new: &Schema, level: Level, is_lenient: bool) -> Vec<String> {
+        let number = old.number();
+        let old = match self.image.parsed(old) {
+            Ok(old) => old,
+            Err(reason) => {
+                return vec![format!(
+                    "The old schema (version {number}) cannot be parsed: {reason}. Delete that version, or set the \
+                     compatibility level to NONE."
+                )];
+            }
+        };
+        let old_name = format!("the old schema (version {number})");
+        let mut problems = Vec::new();
+        let mut add = |found: Vec<Incompatibility>, lead: String, roles: [&str; 2]| {
+            problems.extend(found.iter().take(PROBLEMS_MAX).map(|problem| in_words(problem, &lead, roles, level)));
+        };
+        if level.is_backward() {
+            let lead = format!("The new schema cannot read data of {old_name}");
+            add(new.problems_reading(&old, is_lenient), lead, ["new", "old"]);
+        }
+        if level.is_forward() {
+            let lead = format!("Data of the new schema cannot be read with {old_name}");
+            add(old.problems_reading(new, is_lenient), lead, ["old", "new"]);
+        }
+        problems
+    }
+}
+
+fn in_words(problem: &Incompatibility, lead: &str, [reader, writer]: [&str; 2], level: Level) -> String {
+    let Incompatibility { rule, path, message } = problem;
+    // Without its first letter, the pattern also matches at the start of a sentence.
+    let message = message
+        .replace("he reader", &format!("he {reader} schema"))
+        .replace("he writer", &format!("he {writer} schema"));
+    let at = if path.is_empty() { String::new() } else { format!(" at {path}") };
+    format!("{lead}{at}: {} (rule {rule}, level {level})", message.trim_end_matches('.'))
+}

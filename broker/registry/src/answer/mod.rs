@@ -1,0 +1,127 @@
+//! Decides the response to a request, and the records that it needs.
+
+mod compatibility;
+mod delete;
+mod read;
+mod register;
+mod search;
+mod settings;
+
+use milena_schema::Json;
+
+use crate::image::Image;
+use crate::level::Level;
+use crate::record::{Record, Version};
+use crate::request::{Read, Request, Route, Which};
+use crate::response::Response;
+use crate::subject;
+
+/// What an answer depends on, besides the image.
+pub struct Settings<'a> {
+    /// The level where no record sets one.
+    pub compatibility: Level,
+    /// Why nothing may be written. A request that needs a record is refused with this reason.
+    pub read_only: Option<String>,
+    /// Whether the caller may describe a topic. Lists leave out the subjects of other topics.
+    pub may_describe: &'a dyn Fn(&str) -> bool,
+}
+
+/// The result of a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outcome {
+    /// It leaves only after the records are committed.
+    pub response: Response,
+    /// Keys and values. They must be appended as one batch, at the log end that the image has reached.
+    pub records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+/// A body with its records, or a refusal.
+type Decision = Result<(Json, Vec<Record>), Response>;
+
+impl Image {
+    /// Answers a request. The caller has checked [`Request::needs`].
+    pub fn answer(&self, request: &Request, settings: &Settings<'_>, now_ms: i64) -> Outcome {
+        let call = Call { image: self, request, settings, now_ms };
+        call.outcome().unwrap_or_else(|response| Outcome { response, records: Vec::new() })
+    }
+}
+
+/// One request with all that it reads.
+struct Call<'a> {
+    image: &'a Image,
+    request: &'a Request,
+    settings: &'a Settings<'a>,
+    now_ms: i64,
+}
+
+impl<'a> Call<'a> {
+    fn outcome(&self) -> Result<Outcome, Response> {
+        let response = match &self.request.route {
+            Route::Root => Response::ok("{}"),
+            Route::Types => Response::ok(r#"["JSON","PROTOBUF","AVRO"]"#),
+            Route::Contexts => self.contexts(),
+            Route::Schemas => self.schemas(),
+            Route::Subjects => self.subjects(),
+            Route::Id(id, part) => self.by_id(*id, *part)?,
+            Route::Guid(guid) => self.by_guid(*guid)?,
+            Route::IdsOfGuid(guid) => self.ids_of_guid(*guid)?,
+            Route::Read(subject, read) => self.of_subject(&self.behind_alias(subject)?, read)?,
+            Route::GetSetting(kind, scope) => Response::ok(self.get_setting(*kind, scope)?),
+            Route::Register(subject, offer) => return self.write(self.register(subject, offer)),
+            Route::Delete(subject, None) => return self.write(self.delete_subject(subject)),
+            Route::Delete(subject, Some(which)) => return self.write(self.delete_version(subject, *which)),
+            Route::DeleteContext(context) => return self.write(self.delete_context(context)),
+            Route::PutSetting(kind, scope, body) => return self.write(self.put_setting(*kind, scope, body)),
+            Route::DeleteSetting(kind, scope) => return self.write(self.delete_setting(*kind, scope)),
+        };
+        Ok(Outcome { response, records: Vec::new() })
+    }
+
+    fn of_subject(&self, subject: &str, read: &Read) -> Result<Response, Response> {
+        let version = |which: &Which| self.version(subject, *which, self.request.has("deleted"));
+        Ok(match read {
+            Read::Versions => self.version_numbers(subject)?,
+            Read::Version(which) => Response::ok(self.describe(version(which)?)?),
+            Read::Text(which) => Response::ok(self.shown(version(which)?)?.text),
+            Read::Referrers(which) => self.referrers(self.version(subject, *which, true)?),
+            Read::WithMetadata => Response::ok(self.describe(self.with_metadata(subject)?)?),
+            Read::LookUp(offer) => Response::ok(self.describe(self.look_up(subject, offer)?)?),
+            Read::Compatibility(which, offer) => Response::ok(self.test_compatibility(subject, *which, offer)?),
+        })
+    }
+
+    fn write(&self, decision: Decision) -> Result<Outcome, Response> {
+        let (body, mut records) = decision?;
+        if !records.is_empty() {
+            if let Some(reason) = &self.settings.read_only {
+                return Err(Response::not_permitted(format!("The registry is in read-only mode: {reason}")));
+            }
+            records.splice(..0, self.image.missing_reservations(self.now_ms));
+        }
+        let response =
+            if body == Json::Null { Response { status: 204, body: String::new() } } else { Response::ok(body) };
+        Ok(Outcome { response, records })
+    }
+
+    /// The versions of a subject, the newest first.
+    fn newest(&self, subject: &str, with_deleted: bool) -> impl Iterator<Item = &'a Version> + use<'a> {
+        self.image.versions(subject).rev().filter(move |version| with_deleted || !version.is_deleted)
+    }
+
+    fn version(&self, subject: &str, which: Which, with_deleted: bool) -> Result<&'a Version, Response> {
+        let latest = self.newest(subject, with_deleted).next().ok_or_else(|| Response::no_subject(subject))?;
+        match which {
+            Which::Latest => Ok(self.newest(subject, false).next().unwrap_or(latest)),
+            Which::Number(number) => {
+                let version = self.image.version(&(subject.to_owned(), number));
+                version
+                    .filter(|version| with_deleted || !version.is_deleted)
+                    .ok_or_else(|| Response::no_version(number))
+            }
+        }
+    }
+
+    fn may_see(&self, subject: &str) -> bool {
+        (self.settings.may_describe)(subject::topic(subject))
+    }
+}

@@ -1,0 +1,165 @@
+//! Adds a version to a subject, with an id that the registry chooses or that an import brings.
+
+use milena_schema::{Origin, TEXT_BYTES_MAX};
+
+use super::search::{Likeness, Sought};
+use super::settings::{IMPORT, READWRITE};
+use super::{Call, Decision};
+use crate::contract::Contract;
+use crate::definition::Definition;
+use crate::members::object;
+use crate::record::{Key, Version, context_members};
+use crate::request::Offer;
+use crate::response::Response;
+use crate::subject;
+
+impl<'a> Call<'a> {
+    pub(super) fn register(&self, name: &str, offer: &Offer) -> Decision {
+        let subject = &*self.behind_alias(name)?;
+        let sought = self.sought(subject, offer)?;
+        let mode = self.mode(subject);
+        // Some clients send 0 for no id.
+        let id = offer.id.filter(|id| *id > 0 || mode == IMPORT);
+        let is_import = mode == IMPORT && id.is_some();
+        if let Some(known) = self.known(&sought, id, offer.version) {
+            return Ok((self.describe(known)?, Vec::new()));
+        }
+
+        if subject != name {
+            // The caller's right to write was checked for the alias only.
+            return Err(Response::not_permitted(format!(
+                "Subject {name} is an alias. Register new versions under {subject}."
+            )));
+        }
+        if !subject::is_valid(subject) || subject::is_context(subject) || subject::context(subject) == subject::GLOBAL {
+            return Err(Response::error(422, 42208, format!("The specified subject '{subject}' is not valid.")));
+        }
+        self.check_writable(subject)?;
+        match id {
+            Some(id) if is_import => self.import(&sought, id, offer.version),
+            Some(_) => Err(Response::not_permitted(format!("Subject {subject} is not in import mode"))),
+            None if mode == READWRITE => self.add(&sought, offer.version),
+            None => Err(Response::not_permitted(format!(
+                "Subject {subject} is not in read-write mode. An import needs an id."
+            ))),
+        }
+    }
+
+    /// The version that already is what the client registers.
+    fn known(&self, sought: &Sought<'_>, id: Option<i32>, number: Option<i32>) -> Option<&'a Version> {
+        let versions: Vec<&Version> = self
+            .newest(sought.subject, false)
+            .filter(|version| id.is_none_or(|id| id == version.id))
+            .filter(|version| number.is_none_or(|number| number == version.number()))
+            .collect();
+        let find = |wanted: &Contract| self.find(sought, &versions, sought.likeness(), &|stored| wanted.finds(stored));
+        let is_taken_as_given =
+            id.is_some() || self.configured_contracts(sought.subject).iter().all(Contract::is_absent);
+        is_taken_as_given.then(|| find(&sought.definition.contract)).flatten().or_else(|| find(&self.completed(sought)))
+    }
+
+    /// The client's metadata and rules, or those of the latest version, between the configured defaults and overrides.
+    pub(super) fn completed(&self, sought: &Sought<'_>) -> Contract {
+        let given = &sought.definition.contract;
+        let latest = self.newest(sought.subject, false).next();
+        let own = latest.map_or_else(|| given.clone(), |latest| given.or(&latest.definition.contract));
+        let [defaults, overrides] = self.configured_contracts(sought.subject);
+        defaults.under(own).under(overrides).without_empty_parts()
+    }
+
+    fn add(&self, sought: &Sought<'_>, asked_number: Option<i32>) -> Decision {
+        let subject = sought.subject;
+        let schema = self.image.parse(subject, &sought.definition, Origin::New).map_err(Response::invalid_schema)?;
+        for link in &sought.definition.references {
+            if self.image.version(&link.target(subject)).is_some_and(|target| target.is_deleted) {
+                return Err(Response::invalid_schema(format!("the reference '{}' names a deleted version", link.name)));
+            }
+        }
+        let (number, contract) = (self.next_number(subject)?, self.completed(sought));
+        let mut asked = asked_number.map(|asked| asked.to_string()).into_iter().chain(contract.version());
+        if let Some(asked) = asked.find(|asked| *asked != number.to_string()) {
+            return Err(Response::invalid_schema(format!(
+                "it asks for version {asked}, but the next version is {number}"
+            )));
+        }
+        self.check_compatibility(subject, &schema, &contract)?;
+
+        let new = Definition { contract: contract.numbered(number), ..printed(sought)? };
+        let place = (subject.to_owned(), number);
+        self.store(&match self.find_in_context(sought, &new) {
+            Some(twin) => twin.copied_to(place),
+            None => Version::new(place, self.new_id(subject::context(subject))?, new),
+        })
+    }
+
+    /// Keeps the text as it is, so that the GUID stays too.
+    fn import(&self, sought: &Sought<'_>, id: i32, number: Option<i32>) -> Decision {
+        let (subject, context) = (sought.subject, subject::context(sought.subject));
+        let place = (subject.to_owned(), number.map_or_else(|| self.next_number(subject), Ok)?);
+        let printed = printed(sought)?;
+        let is_printed = sought.definition.is_serialized() || self.request.has("normalize");
+        let mut definition = if is_printed { &printed } else { &sought.definition };
+
+        let taken = |reason: &str| {
+            Response::not_permitted(format!("Overwrite new schema with id {id} is not permitted. {reason}"))
+        };
+        let named = self.image.named(context, id);
+        if let Some(named) = named {
+            let contract = definition.contract.canonical();
+            let same = self.find(sought, &[named], Likeness::Normalized, &|stored| stored.canonical() == contract);
+            same.ok_or_else(|| taken("The id names another schema."))?;
+        } else if let Some(fingerprint) = self.image.reserved(context, id) {
+            let mut spellings = [&sought.definition, &printed].into_iter();
+            let same = spellings.find(|spelling| self.image.fingerprint(subject, spelling) == fingerprint);
+            definition = same.ok_or_else(|| taken("The id has named another schema, which records may still use."))?;
+        }
+
+        match (self.image.version(&place), named) {
+            (Some(old), Some(named)) if old.id == id && self.image.is_same(old, named) => {
+                self.check_movable(old)?;
+                let records = self.image.records(&Key::Schema(place), Some(&old.to_value(false)));
+                Ok((self.describe(&old.copied_to(old.place.clone()))?, records))
+            }
+            _ if self.image.stored_numbers(subject).any(|number| number == place.1) => Err(Response::not_permitted(
+                format!("Version {} of subject {subject} has another schema or id", place.1),
+            )),
+            (_, Some(named)) => self.store(&named.copied_to(place)),
+            (_, None) => self.store(&Version::new(place, id, definition.clone())),
+        }
+    }
+
+    fn store(&self, version: &Version) -> Decision {
+        let mut records = Vec::new();
+        let context = version.context();
+        if !context.is_empty() && !self.image.has_context_record(context) {
+            records = self.image.records(&Key::Context(context.to_owned()), Some(&object(context_members(context))));
+        }
+        records.extend(self.image.records(&Key::Schema(version.place.clone()), Some(&version.to_value(false))));
+        Ok((self.describe(version)?, records))
+    }
+
+    fn next_number(&self, subject: &str) -> Result<i32, Response> {
+        let last = self.image.stored_numbers(subject).next_back().unwrap_or(0).max(0);
+        last.checked_add(1)
+            .ok_or_else(|| Response::not_permitted(format!("Subject {subject} has the highest possible version")))
+    }
+
+    /// After an import of the highest possible id, new ids count downwards.
+    fn new_id(&self, context: &str) -> Result<i32, Response> {
+        let is_free =
+            |id: &i32| self.image.named(context, *id).is_none() && self.image.reserved(context, *id).is_none();
+        let id = self.image.highest_id(context).checked_add(1).or_else(|| (1..i32::MAX).rev().find(is_free));
+        id.ok_or_else(|| Response::not_permitted("All ids are taken"))
+    }
+}
+
+/// The schema with the text that this registry prints.
+fn printed(sought: &Sought<'_>) -> Result<Definition, Response> {
+    let text = sought.schema()?.text(sought.normalize);
+    if text.len() > TEXT_BYTES_MAX {
+        return Err(Response::invalid_schema(format!(
+            "as the registry prints it, it has more than {TEXT_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(Definition { text, ..sought.definition.clone() })
+}

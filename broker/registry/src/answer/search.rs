@@ -1,0 +1,141 @@
+//! Finds the stored version that a client's schema is a spelling of.
+//!
+//! Another registry may have printed the stored text, so both are parsed and printed here before they are compared.
+
+use std::collections::BTreeSet;
+
+use milena_schema::{Format, Origin, Schema};
+
+use super::Call;
+use crate::contract::Contract;
+use crate::definition::Definition;
+use crate::record::{Prints, Version};
+use crate::request::{Offer, Which};
+use crate::response::Response;
+use crate::subject;
+use crate::words::Words;
+
+/// Maximum number of other subjects' schemas that one registration parses.
+const CANDIDATES_MAX: usize = 64;
+
+/// A client's schema for one subject.
+pub(super) struct Sought<'a> {
+    pub(super) subject: &'a str,
+    /// With the client's text and contract.
+    pub(super) definition: Definition,
+    /// A text that cannot be parsed still finds itself.
+    pub(super) parsed: Result<(Schema, Prints), Response>,
+    pub(super) normalize: bool,
+}
+
+/// How closely two texts agree. Each degree includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Likeness {
+    Text,
+    Printed,
+    /// The stored one has lost the order of its keys: Karapace sorts them.
+    Sorted,
+    Normalized,
+}
+
+impl Sought<'_> {
+    pub(super) fn schema(&self) -> Result<&Schema, Response> {
+        self.parsed.as_ref().map(|(schema, _)| schema).map_err(Response::clone)
+    }
+
+    /// The least likeness at which a registration adds nothing.
+    pub(super) fn likeness(&self) -> Likeness {
+        if self.normalize { Likeness::Normalized } else { Likeness::Sorted }
+    }
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn sought<'s>(&self, subject: &'s str, offer: &Offer) -> Result<Sought<'s>, Response> {
+        let mut definition = offer.definition.clone();
+        if definition.text.trim().is_empty() {
+            // New metadata or rules alone apply to the latest schema.
+            let latest = self.newest(subject, false).next().filter(|_| !definition.contract.is_absent());
+            let latest = latest.ok_or_else(|| Response::error(422, 42201, "Empty schema"))?;
+            definition = Definition { contract: definition.contract, ..latest.definition.clone() };
+        }
+        for link in definition.references.iter_mut().filter(|link| link.version == -1) {
+            link.version = self.newest(&link.target(subject).0, false).next().map_or(-1, Version::number);
+        }
+        let parsed = self.image.parse(subject, &definition, Origin::Stored).map_err(Response::invalid_schema);
+        let parsed = parsed.map(|schema| (Prints::of(&schema), schema)).map(|(prints, schema)| (schema, prints));
+        let normalize = self.request.has("normalize") || self.normalizes(subject);
+        Ok(Sought { subject, definition, parsed, normalize })
+    }
+
+    /// A failed lookup stops a producer, so it takes any spelling, and a client need not repeat metadata and rules.
+    pub(super) fn look_up(&self, subject: &str, offer: &Offer) -> Result<&'a Version, Response> {
+        let with_deleted = self.request.has("deleted");
+        self.version(subject, Which::Latest, with_deleted)?;
+        let sought = self.sought(subject, offer)?;
+        let mut versions: Vec<&Version> = self.newest(subject, with_deleted).collect();
+        versions.sort_by_key(|version| version.is_deleted);
+
+        let (given, completed) = (&sought.definition.contract, self.completed(&sought));
+        let find = |fits: &dyn Fn(&Contract) -> bool| self.find(&sought, &versions, Likeness::Normalized, fits);
+        let found = find(&|stored| given.finds(stored))
+            .or_else(|| find(&|stored| completed.finds(stored) || given.or(stored).finds(stored)));
+        found.ok_or_else(|| sought.schema().err().unwrap_or_else(Response::no_schema))
+    }
+
+    /// The first of the versions that are most alike. A producer never gets an id that names another schema.
+    pub(super) fn find(
+        &self,
+        sought: &Sought<'_>,
+        versions: &[&'a Version],
+        least: Likeness,
+        fits: &dyn Fn(&Contract) -> bool,
+    ) -> Option<&'a Version> {
+        let fitting: Vec<&Version> = versions
+            .iter()
+            .filter(|version| version.definition.has_frame_of(&sought.definition, sought.subject))
+            .filter(|version| fits(&version.definition.contract) && self.image.owns_id(version))
+            .copied()
+            .collect();
+        let degrees = [Likeness::Text, Likeness::Printed, Likeness::Sorted, Likeness::Normalized];
+        let mut degrees = degrees.into_iter().filter(|degree| *degree <= least);
+        degrees.find_map(|degree| fitting.iter().find(|version| self.is_alike(sought, version, degree)).copied())
+    }
+
+    /// The version of the context whose id a new version shares. `new` is what would be stored otherwise.
+    pub(super) fn find_in_context(&self, sought: &Sought<'_>, new: &Definition) -> Option<&'a Version> {
+        let required = Words::required(new.words(), sought.definition.words());
+        let (context, contract) = (subject::context(sought.subject), new.contract.canonical());
+        let mut candidates: Vec<_> = self
+            .image
+            .all()
+            .filter_map(|version| Some((version.words.beyond(&required)?, version)))
+            .filter(|(_, version)| version.context() == context && version.definition.schema_type == new.schema_type)
+            .map(|(further, version)| (version.definition.text != new.text, further, version))
+            .collect();
+        candidates.sort_by_key(|(is_other_text, further, version)| (*is_other_text, *further, version.id));
+
+        let mut seen = BTreeSet::new();
+        let candidates: Vec<&Version> = candidates
+            .into_iter()
+            .map(|(_, _, version)| version)
+            .filter(|version| version.definition.has_frame_of(new, sought.subject))
+            .filter(|version| version.definition.contract.canonical() == contract)
+            .filter(|version| self.image.owns_id(version) && seen.insert(version.id))
+            .take(CANDIDATES_MAX)
+            .collect();
+        self.find(sought, &candidates, sought.likeness(), &|_| true)
+    }
+
+    fn is_alike(&self, sought: &Sought<'_>, version: &Version, degree: Likeness) -> bool {
+        let prints = || Some((sought.parsed.as_ref().ok()?.1, self.image.prints(version)?));
+        match degree {
+            Likeness::Text => version.definition.text == sought.definition.text,
+            Likeness::Printed => prints().is_some_and(|(new, stored)| new.plain == stored.plain),
+            Likeness::Sorted => {
+                sought.definition.format() != Some(Format::Protobuf)
+                    && prints().is_some_and(|(new, stored)| new.normalized == stored.plain)
+            }
+            Likeness::Normalized => prints().is_some_and(|(new, stored)| new.normalized == stored.normalized),
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The records of the topic. Compaction compares the bytes of keys, so their members have a fixed order and no white space.
+
+use std::sync::OnceLock;
+
+use milena_schema::{Format, Json};
+
+use crate::definition::{Definition, Digest, integer, parse_digest};
+use crate::members::{member, number, object};
+use crate::subject::{self, Place};
+use crate::words::Words;
+
+/// A key, and a value or a tombstone.
+pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
+
+/// Begins the subject of a NOOP record that reserves an id.
+const RESERVED: &str = "__milena_id_";
+const KNOWN_MEMBERS: [&str; 9] =
+    ["subject", "version", "id", "schemaType", "references", "metadata", "ruleSet", "schema", "deleted"];
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    Schema(Place),
+    /// Of a subject or a context.
+    Setting(Kind, String),
+    /// Deletes the versions up to a number softly.
+    DeleteSubject(String),
+    /// Forgets the softly deleted versions of a subject or a context. Only Confluent writes it.
+    ClearSubject(String),
+    Context(String),
+    /// A context, and an id that must not name another schema. Other registries see a NOOP.
+    Reserved(String, i32),
+    Noop,
+    Unknown,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Config,
+    Mode,
+}
+
+impl Key {
+    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+        let key = Json::from_bytes(bytes).ok()?;
+        let subject = member(&key, "subject").map_or(Some(""), Json::as_str).map(str::to_owned);
+        Some(match key.get("keytype")?.as_str()? {
+            "SCHEMA" => Self::Schema((subject?, integer(key.get("version")?)?)),
+            "CONFIG" => Self::Setting(Kind::Config, subject?),
+            "MODE" => Self::Setting(Kind::Mode, subject?),
+            "DELETE_SUBJECT" => Self::DeleteSubject(subject?),
+            "CLEAR_SUBJECT" => Self::ClearSubject(subject?),
+            "CONTEXT" => Self::Context(subject::context_named(key.get("context")?.as_str()?)),
+            "NOOP" => {
+                let (context, name) = subject::split(subject.as_deref()?);
+                let id = name.strip_prefix(RESERVED).and_then(|id| id.parse().ok());
+                id.map_or(Self::Noop, |id| Self::Reserved(context.to_owned(), id))
+            }
+            _ => Self::Unknown,
+        })
+    }
+
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let subject = |name: &str| ("subject", if name.is_empty() { Json::Null } else { name.into() });
+        let (keytype, members) = match self {
+            Self::Schema((name, version)) => ("SCHEMA", vec![subject(name), ("version", number(*version))]),
+            Self::Setting(Kind::Config, scope) => ("CONFIG", vec![subject(scope)]),
+            Self::Setting(Kind::Mode, scope) => ("MODE", vec![subject(scope)]),
+            Self::DeleteSubject(name) => ("DELETE_SUBJECT", vec![subject(name)]),
+            Self::ClearSubject(scope) => ("CLEAR_SUBJECT", vec![subject(scope)]),
+            Self::Context(context) => ("CONTEXT", context_members(context).to_vec()),
+            Self::Reserved(context, id) => ("NOOP", vec![subject(&format!("{context}{RESERVED}{id}"))]),
+            Self::Noop | Self::Unknown => ("NOOP", Vec::new()),
+        };
+        let magic = number(matches!(self, Self::Schema(_)).into());
+        let members = [("keytype", keytype.into())].into_iter().chain(members).chain([("magic", magic)]);
+        Json::Object(members.map(|(name, value)| (name.to_owned(), value)).collect()).to_string().into_bytes()
+    }
+}
+
+/// What the key and the value of a CONTEXT record have.
+pub(crate) fn context_members(context: &str) -> [(&'static str, Json); 2] {
+    [("tenant", "default".into()), ("context", subject::name_of_context(context).into())]
+}
+
+/// The value of a SCHEMA record.
+#[derive(Debug)]
+pub(crate) struct Version {
+    pub(crate) place: Place,
+    pub(crate) id: i32,
+    pub(crate) guid: Digest,
+    pub(crate) is_deleted: bool,
+    pub(crate) definition: Definition,
+    /// Members that another registry has written.
+    others: Vec<(String, Json)>,
+    /// Orders the versions as their last records are ordered in the log.
+    pub(crate) position: u64,
+    pub(crate) words: Words,
+    /// Known once the text has been parsed.
+    pub(crate) prints: OnceLock<Prints>,
+}
+
+/// Digests of a schema as this registry prints it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Prints {
+    pub(crate) plain: Digest,
+    pub(crate) normalized: Digest,
+}
+
+impl Version {
+    pub(crate) fn new(place: Place, id: i32, definition: Definition) -> Self {
+        let (guid, words) = (definition.guid(), definition.words());
+        let prints = OnceLock::new();
+        Self { place, id, guid, is_deleted: false, definition, others: Vec::new(), position: 0, words, prints }
+    }
+
+    pub(crate) fn read(place: Place, value: &Json) -> Option<Self> {
+        member(value, "schema")?;
+        let mut version = Self::new(place, integer(value.get("id")?)?, Definition::read(value).ok()?);
+        version.guid = value.get("guid").and_then(Json::as_str).and_then(parse_digest).unwrap_or(version.guid);
+        version.is_deleted = value.get("deleted") == Some(&Json::Bool(true));
+        let others = value.as_object()?.iter().filter(|(name, _)| !KNOWN_MEMBERS.contains(&name.as_str()));
+        version.others = others.cloned().collect();
+        Some(version)
+    }
+
+    /// Another version with the same id, GUID and text.
+    pub(crate) fn copied_to(&self, place: Place) -> Self {
+        let others = self.others.iter().filter(|(name, _)| name == "guid").cloned().collect();
+        Self { guid: self.guid, others, ..Self::new(place, self.id, self.definition.clone()) }
+    }
+
+    pub(crate) fn to_value(&self, is_deleted: bool) -> Json {
+        let head = [("subject", self.subject().into()), ("version", number(self.number())), ("id", number(self.id))];
+        let is_avro = self.definition.format() == Some(Format::Avro);
+        let definition = self.definition.members().into_iter().filter(|(name, _)| !is_avro || *name != "schemaType");
+        let others = self.others.iter().map(|(name, value)| (name.as_str(), value.clone()));
+        let known: Vec<(&str, Json)> =
+            head.into_iter().chain(definition).chain([("deleted", Json::Bool(is_deleted))]).collect();
+        object(known.into_iter().chain(others))
+    }
+
+    pub(crate) fn subject(&self) -> &str {
+        &self.place.0
+    }
+
+    pub(crate) fn number(&self) -> i32 {
+        self.place.1
+    }
+
+    pub(crate) fn context(&self) -> &str {
+        subject::context(self.subject())
+    }
+}

@@ -1,0 +1,282 @@
+//! Requests as plain values, and the rights that they need.
+
+use milena_schema::{Json, REFERENCES_MAX};
+
+use crate::definition::{Definition, Digest, integer, parse_digest};
+use crate::members::member;
+use crate::record::Kind;
+use crate::response::Response;
+use crate::subject;
+
+const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// A request to the REST API.
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub(crate) route: Route,
+    /// From a path that begins with `/contexts/NAME`.
+    pub(crate) context: Option<String>,
+    query: Vec<(String, String)>,
+}
+
+/// A right that the caller must have.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// Any login.
+    Login,
+    /// Describe on this topic.
+    Describe(String),
+    /// Write on this topic.
+    Write(String),
+    /// AlterConfigs on this topic.
+    AlterConfigs(String),
+    /// AlterConfigs on the cluster.
+    AlterCluster,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Route {
+    Root,
+    Types,
+    Contexts,
+    DeleteContext(String),
+    Schemas,
+    Subjects,
+    Id(i32, IdPart),
+    Guid(Digest),
+    IdsOfGuid(Digest),
+    Read(String, Read),
+    Register(String, Offer),
+    /// A version, or the whole subject.
+    Delete(String, Option<Which>),
+    /// Of a subject or a context.
+    GetSetting(Kind, String),
+    PutSetting(Kind, String, Json),
+    DeleteSetting(Kind, String),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum IdPart {
+    Whole,
+    Text,
+    Subjects,
+    Versions,
+}
+
+/// What is asked of one subject.
+#[derive(Debug, Clone)]
+pub(crate) enum Read {
+    Versions,
+    Version(Which),
+    Text(Which),
+    Referrers(Which),
+    WithMetadata,
+    LookUp(Offer),
+    /// With one version, or with those that the level names.
+    Compatibility(Option<Which>, Offer),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Which {
+    Latest,
+    Number(i32),
+}
+
+/// A schema that a client sends.
+#[derive(Debug, Clone)]
+pub(crate) struct Offer {
+    pub(crate) definition: Definition,
+    pub(crate) id: Option<i32>,
+    pub(crate) version: Option<i32>,
+}
+
+impl Request {
+    /// Parses a request whose path and query are still percent-encoded. The error is the response to it.
+    pub fn parse(method: &str, path_and_query: &str, body: &[u8]) -> Result<Self, Response> {
+        let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
+        let query = query.replace('+', " ");
+        let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let query =
+            pairs.map(|(name, value)| Ok((decoded(name)?, decoded(value)?))).collect::<Result<_, Response>>()?;
+
+        let segments = path.trim_matches('/').split('/').map(decoded).collect::<Result<Vec<_>, _>>()?;
+        let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+        let (context, segments) = match &segments[..] {
+            ["contexts", name, rest @ ..] if !rest.is_empty() => (Some(subject::context_named(name)), rest),
+            all => (None, all),
+        };
+        let route_of =
+            |method: &str, body: &[u8]| route(method, segments, context.as_deref().unwrap_or_default(), body);
+        let Some(route) = route_of(method, body)? else {
+            let is_known = ["GET", "POST"].iter().any(|method| matches!(route_of(method, b"{}"), Ok(Some(_))));
+            return Err(if is_known { Response::error(405, 405, "HTTP 405 Method Not Allowed") } else { not_found() });
+        };
+        Ok(Self { route, context, query })
+    }
+
+    /// The caller needs all of them. There is at least one.
+    pub fn needs(&self) -> Vec<Need> {
+        let topic = |subject: &str| subject::topic(subject).to_owned();
+        let alter = |scope: &str| {
+            if subject::is_context(scope) { Need::AlterCluster } else { Need::AlterConfigs(topic(scope)) }
+        };
+        let with_references = |need: Need, subject: &str, offer: &Offer| {
+            let targets = offer.definition.references.iter().map(|link| Need::Describe(topic(&link.target(subject).0)));
+            [need].into_iter().chain(targets).collect()
+        };
+        match &self.route {
+            Route::Read(subject, Read::LookUp(offer) | Read::Compatibility(_, offer)) => {
+                with_references(Need::Describe(topic(subject)), subject, offer)
+            }
+            Route::Register(subject, offer) => with_references(Need::Write(topic(subject)), subject, offer),
+            Route::GetSetting(_, scope) if subject::is_context(scope) => vec![Need::Login],
+            Route::Read(subject, _) | Route::GetSetting(_, subject) => vec![Need::Describe(topic(subject))],
+            Route::Delete(subject, _) => vec![Need::AlterConfigs(topic(subject))],
+            Route::PutSetting(_, scope, _) | Route::DeleteSetting(_, scope) => vec![alter(scope)],
+            Route::DeleteContext(_) => vec![Need::AlterCluster],
+            Route::Root
+            | Route::Types
+            | Route::Contexts
+            | Route::Schemas
+            | Route::Subjects
+            | Route::Id(..)
+            | Route::Guid(_)
+            | Route::IdsOfGuid(_) => vec![Need::Login],
+        }
+    }
+
+    /// Whether its outcome can have records. Registering a known schema has none, and succeeds in a read-only registry too.
+    pub fn is_write(&self) -> bool {
+        matches!(
+            self.route,
+            Route::Register(..)
+                | Route::Delete(..)
+                | Route::PutSetting(..)
+                | Route::DeleteSetting(..)
+                | Route::DeleteContext(_)
+        )
+    }
+
+    pub(crate) fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn parameter<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        self.parameters(name).next()
+    }
+
+    /// Python's client writes `True`.
+    pub(crate) fn has(&self, flag: &str) -> bool {
+        self.parameter(flag).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+}
+
+fn route(method: &str, segments: &[&str], context: &str, body: &[u8]) -> Result<Option<Route>, Response> {
+    let name = |name: &str| subject::qualified(name, context);
+    let read = |subject: &str, read: Read| Route::Read(name(subject), read);
+    let by_id = |id: &str, part: IdPart| id.parse().map(|id| Route::Id(id, part)).map_err(|_| not_found());
+    let guid = |guid: &str| parse_digest(guid).ok_or_else(Response::no_schema);
+
+    Ok(Some(match (method, segments) {
+        ("GET" | "POST", [""]) => Route::Root,
+        ("GET", ["contexts"]) => Route::Contexts,
+        ("DELETE", ["contexts", context]) => Route::DeleteContext(subject::context_named(context)),
+        ("GET", ["schemas"]) => Route::Schemas,
+        ("GET", ["schemas", "types"]) => Route::Types,
+        ("GET", ["schemas", "ids", id]) => by_id(id, IdPart::Whole)?,
+        ("GET", ["schemas", "ids", id, "schema"]) => by_id(id, IdPart::Text)?,
+        ("GET", ["schemas", "ids", id, "subjects"]) => by_id(id, IdPart::Subjects)?,
+        ("GET", ["schemas", "ids", id, "versions"]) => by_id(id, IdPart::Versions)?,
+        ("GET", ["schemas", "guids", text]) => Route::Guid(guid(text)?),
+        ("GET", ["schemas", "guids", text, "ids"]) => Route::IdsOfGuid(guid(text)?),
+        ("GET", ["subjects"]) => Route::Subjects,
+        ("POST", ["subjects", subject]) => read(subject, Read::LookUp(offer(body)?)),
+        ("DELETE", ["subjects", subject]) => Route::Delete(name(subject), None),
+        ("GET", ["subjects", subject, "metadata"]) => read(subject, Read::WithMetadata),
+        ("GET", ["subjects", subject, "versions"]) => read(subject, Read::Versions),
+        ("POST", ["subjects", subject, "versions"]) => Route::Register(name(subject), offer(body)?),
+        ("GET", ["subjects", subject, "versions", version]) => read(subject, Read::Version(which(version)?)),
+        ("DELETE", ["subjects", subject, "versions", version]) => Route::Delete(name(subject), Some(which(version)?)),
+        ("GET", ["subjects", subject, "versions", version, "schema"]) => read(subject, Read::Text(which(version)?)),
+        ("GET", ["subjects", subject, "versions", version, "referencedby"]) => {
+            read(subject, Read::Referrers(which(version)?))
+        }
+        ("POST", ["compatibility", "subjects", subject, "versions", version @ ..]) if version.len() <= 1 => {
+            let version = version.first().copied().map(which).transpose()?;
+            read(subject, Read::Compatibility(version, offer(body)?))
+        }
+        ("GET" | "PUT" | "DELETE", [kind @ ("config" | "mode"), scope @ ..]) if scope.len() <= 1 => {
+            let kind = if *kind == "config" { Kind::Config } else { Kind::Mode };
+            let scope = name(scope.first().unwrap_or(&""));
+            match method {
+                "GET" => Route::GetSetting(kind, scope),
+                "PUT" => Route::PutSetting(kind, scope, json_object(body)?),
+                _ => Route::DeleteSetting(kind, scope),
+            }
+        }
+        _ => return Ok(None),
+    }))
+}
+
+fn not_found() -> Response {
+    Response::error(404, 404, "HTTP 404 Not Found")
+}
+
+fn which(text: &str) -> Result<Which, Response> {
+    match text.trim().parse() {
+        Ok(-1) => Ok(Which::Latest),
+        Ok(number @ 1..) => Ok(Which::Number(number)),
+        _ if text.eq_ignore_ascii_case("latest") => Ok(Which::Latest),
+        _ => Err(Response::error(
+            422,
+            42202,
+            format!(
+                "The specified version '{text}' is not a valid version id. Allowed values are between [1, 2^31-1] and \
+                 the string \"latest\""
+            ),
+        )),
+    }
+}
+
+fn offer(body: &[u8]) -> Result<Offer, Response> {
+    let body = json_object(body)?;
+    let definition = Definition::read(&body).map_err(Response::invalid_schema)?;
+    definition.contract.check()?;
+    if definition.references.len() > REFERENCES_MAX {
+        return Err(Response::invalid_schema(format!("it has more than {REFERENCES_MAX} references")));
+    }
+    for name in ["schemaTagsToAdd", "schemaTagsToRemove"] {
+        if body.get(name).and_then(Json::as_array).is_some_and(|tags| !tags.is_empty()) {
+            return Err(Response::unprocessable(format!("{name} is not supported. Write the tags into the schema.")));
+        }
+    }
+    let number = |name: &str| {
+        let invalid = || Response::unprocessable(format!("{name} must be an integer of 32 bits"));
+        member(&body, name).map(|value| integer(value).ok_or_else(invalid)).transpose()
+    };
+    let (id, version) = (number("id")?.filter(|id| *id >= 0), number("version")?.filter(|version| *version > 0));
+    Ok(Offer { definition, id, version })
+}
+
+fn json_object(body: &[u8]) -> Result<Json, Response> {
+    if body.len() > BODY_BYTES_MAX {
+        return Err(Response::error(413, 413, format!("The request has more than {BODY_BYTES_MAX} bytes")));
+    }
+    match Json::from_bytes(body) {
+        Ok(object @ Json::Object(_)) => Ok(object),
+        Err(error) if !body.is_empty() => Err(Response::error(400, 400, error)),
+        _ => Err(Response::unprocessable("The body must be a JSON object")),
+    }
+}
+
+fn decoded(text: &str) -> Result<String, Response> {
+    let invalid = || Response::error(400, 400, "The URL is not percent-encoded UTF-8");
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let (hex, rest) = part.split_at_checked(2).filter(|(hex, _)| !hex.starts_with('+')).ok_or_else(invalid)?;
+        bytes.push(u8::from_str_radix(hex, 16).map_err(|_| invalid())?);
+        bytes.extend(rest.as_bytes());
+    }
+    String::from_utf8(bytes).map_err(|_| invalid())
+}
