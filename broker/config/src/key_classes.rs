@@ -190,6 +190,16 @@ pub(super) const OF_MONITORING: [&str; 11] = [
     "console.read.only",
 ];
 
+/// The keys of the schema registry. Kafka does not have them.
+pub(super) const OF_REGISTRY: [&str; 6] = [
+    "schema.registry.listener",
+    "schema.registry.listener.name",
+    "schema.registry.topic",
+    "schema.registry.group.id",
+    "schema.registry.compatibility.level",
+    "schema.registry.anonymous.access",
+];
+
 /// How the classes of Strimzi's Metrics Reporter begin.
 pub const STRIMZIS_REPORTER: &str = "io.strimzi.kafka.metrics.";
 
@@ -215,6 +225,9 @@ pub(super) fn check(
     for (name, value) in set {
         let is_reporter = name.ends_with(".reporters") && value.contains(STRIMZIS_REPORTER);
         if SPOKEN_FOR.contains(&name.as_str()) || OF_MONITORING.contains(&name.as_str()) || is_reporter {
+            continue;
+        }
+        if OF_REGISTRY.contains(&name.as_str()) {
             continue;
         }
         if remote::is_read(name, values) {
@@ -308,6 +321,7 @@ pub(super) fn is_known(name: &str) -> bool {
     let name = sasl_key(name).or(tls::of_single_listener(name)).unwrap_or(name);
     broker_key(name).is_some()
         || reason(name).is_some()
+        || OF_REGISTRY.contains(&name)
         || SPOKEN_FOR.contains(&name)
         || OF_MONITORING.contains(&name)
         || is_listener_limit(name)

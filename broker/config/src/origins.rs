@@ -110,6 +110,7 @@ pub(super) fn public_value<'a>(key: &str, value: &'a str) -> &'a str {
 pub(super) fn is_public(key: &str) -> bool {
     match broker_key(base_name(key)) {
         Some(key) => key.definition.kind != ConfigType::Password,
+        None if super::key_classes::OF_REGISTRY.contains(&key) => true,
         None => PUBLIC.contains(&key) || super::key_classes::OF_MONITORING.contains(&key),
     }
 }

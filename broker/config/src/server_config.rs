@@ -119,6 +119,21 @@ impl ServerConfig {
         named > 1 || !(broker && controller)
     }
 
+    /// `schema.registry.topic`.
+    pub fn schema_topic(&self) -> &str {
+        self.text("schema.registry.topic").unwrap_or("_schemas")
+    }
+
+    /// Whether this is the topic of a schema registry that the configuration names, by its listener or by its topic.
+    pub fn protects_topic(&self, topic: &str) -> bool {
+        topic == self.schema_topic()
+            && self.text("schema.registry.listener").or(self.text("schema.registry.topic")).is_some()
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.static_config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
     /// The listeners of both roles that use SASL.
     pub fn sasl_listeners(&self) -> impl Iterator<Item = &Listener> {
         self.listeners.iter().chain(&self.controller_listeners).filter(|listener| listener.protocol.uses_sasl())

@@ -77,7 +77,8 @@ impl TlsListeners {
         let prefix = |name: &str| format!("listener.name.{}.", name.to_lowercase());
         let is_https =
             |key| set.get(key).is_some_and(|address: &String| address.trim().to_lowercase().starts_with("https:"));
-        let serves_tls = !self.0.is_empty() || is_https("metrics.listener") || is_https("console.listener");
+        let serves_tls = !self.0.is_empty()
+            || ["metrics.listener", "console.listener", "schema.registry.listener"].into_iter().any(is_https);
         let is_used = |key: &str| {
             (serves_tls && key.starts_with("ssl.")) || self.0.keys().any(|name| key.starts_with(&prefix(name)))
         };

@@ -45,6 +45,32 @@ pub struct Activity {
     pub default_passwords: Vec<String>,
     /// At most 1,000 partitions whose dead letters wait. The client may describe the group and both topics of each.
     pub blocked_letters: Vec<BlockedLetters>,
+    /// The schema registry; `None` if the broker has none.
+    pub schema_registry: Option<SchemaRegistry>,
+}
+
+/// The schema registry of one broker.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SchemaRegistry {
+    /// Whether it has read its topic to the end once.
+    pub is_loaded: bool,
+    /// Why it cannot read its topic now.
+    pub failure: Option<String>,
+    /// Why its topic could lose schemas, or has unreadable ones. The registry then serves only reads.
+    pub unfitness: Option<String>,
+    /// Which mirror or other registry writes to its topic. The registry then serves only reads.
+    pub other_writer: Option<String>,
+    /// The number of subjects.
+    pub subjects: usize,
+    /// The number of schemas.
+    pub schemas: usize,
+    /// The number of records with a type of key that it does not know.
+    pub unknown_keys: usize,
+    /// The number of records that it cannot parse.
+    pub bad_records: usize,
+    /// The number of ids that name several schemas.
+    pub conflicts: usize,
 }
 
 /// The dead letters of one share group and one partition, while they cannot be written.

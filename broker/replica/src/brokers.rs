@@ -22,6 +22,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The API key of HighWatermarks, a request of our own (`handlers/support/own.rs`).
 pub const HIGH_WATERMARKS: i16 = 0x4D42;
+/// The API key of SchemaLog, another request of our own.
+pub const SCHEMA_LOG: i16 = 0x4D44;
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
 
@@ -194,7 +196,7 @@ pub(crate) fn request(client: impl ToString, key: i16, version: i16, body: &[u8]
 fn body_of_answer(mut answer: Bytes, key: i16, version: i16) -> io::Result<Bytes> {
     let header_version = api::response_header_version(key, version);
     frame::parse_response_header(&mut answer, header_version).map_err(invalid)?;
-    if key != HIGH_WATERMARKS {
+    if ![HIGH_WATERMARKS, SCHEMA_LOG].contains(&key) {
         guard::check_response(key, version, &answer).map_err(invalid)?;
     }
     Ok(answer)

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_jvm::JvmOptions;
-use milena_metadata::scram::ScramMechanism;
+use milena_metadata::MetadataImage;
+use milena_metadata::scram::{ScramCredential, ScramMechanism};
+use subtle::ConstantTimeEq as _;
 
 use crate::jaas::{JaasFile, Modules};
 use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{server::Acceptor, unusable};
 use crate::mechanism::Mechanism;
-use crate::oauth::{Jwks, Validator};
+use crate::oauth::{self, Jwks, Validator};
+use crate::plain;
 use crate::scram::token_credentials::TokenCredentials;
 use crate::secret::Secret;
 use crate::settings::{ConfigError, Settings, configured_mechanism, list};
@@ -96,6 +99,31 @@ impl Server {
         self.enabled.iter().any(|enabled| match &enabled.check {
             Check::Plain { users } => users.values().any(|secret| secret.matches(password.as_bytes())),
             _ => false,
+        })
+    }
+
+    /// Whether a user of PLAIN or SCRAM has this password, for a login outside of SASL. SCRAM takes milliseconds.
+    pub fn accepts_password(&self, user: &str, password: &str, image: &MetadataImage) -> bool {
+        self.enabled.iter().any(|enabled| match &enabled.check {
+            Check::Plain { users } => {
+                plain::check(users, plain::message(user, &Secret::new(password)).as_bytes()).is_ok()
+            }
+            Check::Scram { hash, .. } => image.scram.get(user, *hash).is_some_and(|known| {
+                let salted = hash.salted_password(password.as_bytes(), &known.salt, known.iterations);
+                let given = ScramCredential::new(*hash, &known.salt, &salted, known.iterations);
+                bool::from(given.stored_key[..].ct_eq(&known.stored_key[..]))
+            }),
+            Check::OAuthBearer(_) | Check::Gssapi(_) => false,
+        })
+    }
+
+    /// The user of a token that OAUTHBEARER accepts, for a login outside of SASL. `now_ms` is the wall clock.
+    pub fn user_of_token(&self, token: &str, now_ms: i64) -> Option<String> {
+        self.enabled.iter().find_map(|enabled| match &enabled.check {
+            Check::OAuthBearer(validator) => {
+                Some(validator.check(oauth::message(token).as_bytes(), now_ms).ok()?.ok()?.user)
+            }
+            _ => None,
         })
     }
 

@@ -11,7 +11,7 @@ use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
-use milena_metrics::activity::Certificate;
+use milena_metrics::activity::{Certificate, SchemaRegistry};
 use milena_protocol::Offset;
 use milena_replica::brokers::Brokers;
 use milena_replica::fetch::convert::Conversions;
@@ -30,6 +30,7 @@ use crate::metrics::Counters;
 use crate::mirror_links::MirrorLinks;
 use crate::quotas::ClientQuotas;
 use crate::sasl::Sasl;
+use crate::schema_turns::Turns;
 use crate::share::Shares;
 use crate::streams_topics::StreamsTopics;
 use crate::successors::Successors;
@@ -75,6 +76,10 @@ pub struct Node {
     pub brokers: Arc<Brokers>,
     /// The mirrors that run here.
     pub(crate) mirrors: MirrorLinks,
+    /// The brokers that wait to append to the schema registry's topic, if this broker leads it.
+    pub(crate) schema_turns: Mutex<Turns>,
+    /// What the schema registry of this broker reports. `None` without a registry.
+    pub schema_registry: Mutex<Option<SchemaRegistry>>,
     /// The second in which a failed automatic topic creation was last logged.
     pub last_complaint: AtomicI64,
 }
@@ -160,11 +165,25 @@ impl Node {
     }
 
     /// Creates topics that somebody asked for; internal ones with their own configuration. They count against the quota of `payer`.
+    /// The topic of the schema registry is created apart, and has no row in the result.
     pub async fn create_topics_automatically(
         &self,
-        names: Vec<String>,
+        mut names: Vec<String>,
         payer: Option<QuotaClient>,
     ) -> Vec<AutoCreatedTopic> {
+        if let Some(name) = names.iter().find(|name| self.config.protects_topic(name)).cloned() {
+            names.retain(|other| *other != name);
+            if let Err(reason) = Box::pin(crate::schema_topic::create(self, &name)).await {
+                let (topic_id, error_code) = (Uuid::nil(), ResponseError::UnknownServerError.code());
+                self.complain(&AutoCreatedTopic {
+                    name: name.into(),
+                    topic_id,
+                    error_code,
+                    error_message: Some(reason),
+                });
+            }
+        }
+
         let names = names.into_iter().map(Arc::from).collect();
         let wanted = AutoCreateTopics::new(names, &self.config.static_config);
         match self.submit(Call::from(wanted).charged_to(payer), CONTROLLER_TIMEOUT).await {

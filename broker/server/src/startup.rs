@@ -331,6 +331,8 @@ impl Opened {
             brokers,
             streams_topics: Default::default(),
             mirrors: Default::default(),
+            schema_turns: Mutex::default(),
+            schema_registry: Mutex::default(),
             last_complaint: AtomicI64::new(-1),
         }))
     }

@@ -29,7 +29,7 @@ use arc_swap::ArcSwap;
 use bytes::BytesMut;
 use milena_partition::{Context, Effects, PartitionCore, Published, Settings, Standing};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp, TopicPartition};
-use milena_storage::error::DiskError;
+use milena_storage::error::{DiskError, UnexpectedAppendOffset};
 use milena_storage::{
     AppendError, AppendInfo, AppendOrigin, Log, LogConfig, LogReader, Prepared, Reason, StorageError,
     TransactionalWriter, Verification, VerificationGuard,
@@ -218,7 +218,7 @@ impl Partition {
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(None, records, origin, acks, now).await
+        self.append_in(None, None, records, origin, acks, now).await
     }
 
     /// Appends a coordinator's records, for all in-sync replicas, if this is still the leadership under which it decided them.
@@ -229,7 +229,21 @@ impl Partition {
         origin: AppendOrigin,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
-        self.append_in(Some(leader_epoch), records, origin, -1, now).await
+        self.append_in(Some(leader_epoch), None, records, origin, -1, now).await
+    }
+
+    /// Appends a client's batch for all in-sync replicas, if the log ends at the offset `at` in this leader epoch.
+    ///
+    /// # Errors
+    /// `UnexpectedAppendOffset` if it ends elsewhere; otherwise as [`Partition::append_in_term`].
+    pub async fn append_at(
+        &self,
+        leader_epoch: LeaderEpoch,
+        at: Offset,
+        records: BytesMut,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(Some(leader_epoch), Some(at), records, AppendOrigin::Client, -1, now).await
     }
 
     /// Whether the coordinator must be asked before a transactional batch is appended: see [`Log::begin_verification`].
@@ -248,6 +262,7 @@ impl Partition {
     async fn append_in(
         &self,
         term: Option<LeaderEpoch>,
+        at: Option<Offset>,
         records: BytesMut,
         origin: AppendOrigin,
         acks: i16,
@@ -268,6 +283,10 @@ impl Partition {
         }
         let (mut log, leader_epoch) = locked?;
         self.admit(&log, || prepared.writer(), now)?;
+        if let Some(first_offset) = at.filter(|at| *at != log.log_end_offset()) {
+            let unexpected = UnexpectedAppendOffset { first_offset, log_end_offset: log.log_end_offset() };
+            return Err(AppendError::from(unexpected).into());
+        }
 
         let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
         let info = self.on_appended(&mut log, result)?;

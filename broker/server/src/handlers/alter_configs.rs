@@ -10,10 +10,11 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use milena_config::{InvalidAlteration, validate_broker_replace};
 
 use super::context::{Context, EndpointType};
-use super::support::config_resources::{BROKER, OnConfigs, altered_broker, in_order};
+use super::support::config_resources::{BROKER, OnConfigs, TOPIC, altered_broker, in_order};
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::timeouts::ADMIN_TIMEOUT;
 use super::support::wire::text;
+use crate::schema_topic::{POLICY, PROTECTED, REFUSED, is_compact};
 
 type Key = (i8, String);
 
@@ -73,6 +74,13 @@ fn validate(
     permissions: OnConfigs,
 ) -> Result<(), (ResponseError, String)> {
     permissions.check(context, resource.resource_type, &resource.resource_name)?;
+    if resource.resource_type == TOPIC && context.node.config.protects_topic(&resource.resource_name) {
+        // A key that the request leaves out is removed.
+        let policy = resource.configs.iter().find(|config| config.name.as_str() == POLICY);
+        if !is_compact(policy.and_then(|config| config.value.as_deref())) {
+            return Err((REFUSED, PROTECTED.to_owned()));
+        }
+    }
     if resource.resource_type != BROKER {
         return Ok(());
     }

@@ -4,7 +4,7 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
 use super::context::Context;
 use super::support::permission::OnTopic;
@@ -12,16 +12,25 @@ use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::support::throttling::submit_mutation;
 use super::support::timeouts::timeout;
 use super::support::wire::text;
+use crate::schema_topic::{PROTECTED, REFUSED};
 
 pub(super) async fn handle(
     context: &Context<'_>,
     mut request: CreatePartitionsRequest,
     alter: OnTopic,
 ) -> CreatePartitionsResponse {
-    let denied = take_denied(&mut request.topics, |topic| topic.name.clone(), |name| alter.check(context, name));
+    let check = |name: &TopicName| {
+        alter.check(context, name)?;
+        if context.node.config.protects_topic(name) { Err(REFUSED) } else { Ok(()) }
+    };
+    let denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
     let mut response = submit(context, request).await;
     response.results.extend(denied.into_iter().map(|(name, error)| {
-        let message = (error == ResponseError::InvalidRequest).then(|| text(DUPLICATE_NAME));
+        let message = match error {
+            ResponseError::InvalidRequest => Some(text(DUPLICATE_NAME)),
+            ResponseError::PolicyViolation => Some(text(PROTECTED)),
+            _ => None,
+        };
         CreatePartitionsTopicResult::default().with_name(name).with_error_code(error.code()).with_error_message(message)
     }));
     response

@@ -13,6 +13,7 @@ use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::support::throttling::submit_mutation;
 use super::support::timeouts::timeout;
 use super::support::wire::text;
+use crate::schema_topic::{self, PROTECTED, REFUSED};
 
 /// First version whose answer describes the new topics.
 const CONFIGS: i16 = 5;
@@ -26,7 +27,19 @@ pub(super) async fn handle(
 ) -> CreateTopicsResponse {
     let may_create_any = create_any.allows(context);
     let check = |name: &TopicName| if may_create_any { Ok(()) } else { create.check(context, name) };
-    let denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
+    let mut denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
+    request.topics.retain_mut(|topic| {
+        if !context.node.config.protects_topic(&topic.name) {
+            return true;
+        }
+        // For an existing topic the controller answers TOPIC_ALREADY_EXISTS, which clients expect.
+        if !schema_topic::is_fit(topic) && context.node.image().topics.by_name(&topic.name).is_none() {
+            denied.insert(topic.name.clone(), REFUSED);
+            return false;
+        }
+        schema_topic::complete(context.node, topic);
+        true
+    });
     let mut response = submit(context, request).await;
     for created in response.topics.iter_mut().filter(|row| row.error_code == 0 && context.version >= CONFIGS) {
         if !describe_configs.allows(context, &created.name) {
@@ -36,7 +49,11 @@ pub(super) async fn handle(
         }
     }
     response.topics.extend(denied.into_iter().map(|(name, error)| {
-        let message = if error == ResponseError::InvalidRequest { DUPLICATE_NAME } else { "Authorization failed." };
+        let message = match error {
+            ResponseError::InvalidRequest => DUPLICATE_NAME,
+            ResponseError::PolicyViolation => PROTECTED,
+            _ => "Authorization failed.",
+        };
         bare_row(name).with_error_code(error.code()).with_error_message(Some(text(message)))
     }));
     response

@@ -1,7 +1,7 @@
 //! DeleteTopics (key 20): decided by the controller (`milena_metadata::decide::delete_topics`).
 //!
 //! Versions 0-6: v1 throttle time, v4 flexible, v5 error messages, v6 topic ids (KIP-516). With `delete.topic.enable=false` every row
-//! is refused, whether the topic exists or not.
+//! is refused, whether the topic exists or not. The topic of the schema registry is refused with POLICY_VIOLATION.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -15,6 +15,7 @@ use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::support::throttling::submit_mutation;
 use super::support::timeouts::timeout;
 use super::support::wire::{text, topic_name};
+use crate::schema_topic::{PROTECTED, REFUSED};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -23,11 +24,12 @@ pub(super) async fn handle(
     describe: OnTopic,
     delete: OnTopic,
 ) -> DeleteTopicsResponse {
-    if !context.node.settings().delete_topic_enable || delete_any.allows(context) {
+    if !context.node.settings().delete_topic_enable {
         return submit(context, request).await;
     }
-    let image = context.node.image();
-    let check = |(name, id): &(Option<TopicName>, Uuid)| match name {
+    let (image, may_delete_any) = (context.node.image(), delete_any.allows(context));
+    let authorize = |(name, id): &(Option<TopicName>, Uuid)| match name {
+        _ if may_delete_any => Ok(()),
         Some(name) if id.is_nil() => {
             describe.check(context, name)?;
             let exists = image.topics.by_name(name).is_some();
@@ -42,6 +44,11 @@ pub(super) async fn handle(
         // The controller refuses a row with both or neither.
         _ => Ok(()),
     };
+    let check = |row: &(Option<TopicName>, Uuid)| {
+        authorize(row)?;
+        let name = row.0.as_ref().map(|name| name.as_str()).or(image.topics.by_id(row.1).map(|topic| &*topic.name));
+        if name.is_some_and(|name| context.node.config.protects_topic(name)) { Err(REFUSED) } else { Ok(()) }
+    };
     let mut denied = take_denied(&mut request.topic_names, |name| (Some(name.clone()), Uuid::nil()), check);
     denied.extend(take_denied(&mut request.topics, |topic| (topic.name.clone(), topic.topic_id), check));
     let mut response = submit(context, request).await;
@@ -51,6 +58,7 @@ pub(super) async fn handle(
             ResponseError::InvalidRequest => "Duplicate topic id.",
             ResponseError::UnknownTopicOrPartition => UNKNOWN_TOPIC,
             ResponseError::UnknownTopicId => "This server does not host this topic ID.",
+            ResponseError::PolicyViolation => PROTECTED,
             denial => denial_message(denial),
         };
         let visible = image.topics.by_id(id).filter(|topic| describe.allows(context, &topic.name));

@@ -12,11 +12,12 @@ use kafka_protocol::protocol::StrBytes;
 use milena_config::{AlterOperation, Alteration, InvalidAlteration, validate_broker_alter};
 
 use super::context::{Context, EndpointType};
-use super::support::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order, this_node};
+use super::support::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, TOPIC, altered_broker, in_order, this_node};
 use super::support::errors::INVALID_REQUEST;
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::timeouts::ADMIN_TIMEOUT;
 use super::support::wire::text;
+use crate::schema_topic::{POLICY, PROTECTED, REFUSED, is_compact};
 
 type Key = (i8, String);
 type Refusal = (ResponseError, String);
@@ -99,6 +100,12 @@ fn preprocess(context: &Context<'_>, resource: &AlterConfigsResource, validate_o
                 alterations(resource).ok_or_else(|| (ResponseError::InvalidRequest, INVALID_REQUEST.to_owned()))?;
             crate::logging::alter_loggers(&alterations, validate_only).map_err(refusal)?;
             Ok(Road::Done)
+        }
+        TOPIC if context.node.config.protects_topic(&resource.resource_name) => {
+            let mut changes = resource.configs.iter().filter(|config| config.name.as_str() == POLICY);
+            let sets_compact =
+                changes.all(|config| config.config_operation == 0 && is_compact(config.value.as_deref()));
+            if sets_compact { Ok(Road::Controller) } else { Err((REFUSED, PROTECTED.to_owned())) }
         }
         _ => Ok(Road::Controller),
     }

@@ -7,6 +7,7 @@
 //! | DescribeActivity | DESCRIBE on the cluster | none | JSON (`milena_metrics::activity`) |
 //! | HighWatermarks | CLUSTER_ACTION | topic ids and partitions | an offset for each, or -1 where this broker does not lead |
 //! | ClusterMirrors | DESCRIBE or ALTER on the cluster | JSON (`milena_mirror::api`) | JSON, or a message after an error |
+//! | SchemaLog | CLUSTER_ACTION | JSON and a batch (`schemas/api.rs`) | JSON and batches |
 
 use std::convert::Infallible;
 
@@ -14,7 +15,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{Alter, ClusterAction, Describe};
 use milena_metrics::activity::{self, Activity, Aside, BlockedLetters, Connection, Tiering, TopicRates};
-use milena_replica::brokers::HIGH_WATERMARKS;
+use milena_replica::brokers::{HIGH_WATERMARKS, SCHEMA_LOG};
 use milena_replica::metrics::traffic::Counted;
 use uuid::Uuid;
 
@@ -34,6 +35,7 @@ pub(crate) fn name(key: i16) -> Option<&'static str> {
         activity::KEY => Some("DescribeActivity"),
         HIGH_WATERMARKS => Some("HighWatermarks"),
         milena_mirror::api::KEY => Some("ClusterMirrors"),
+        SCHEMA_LOG => Some("SchemaLog"),
         _ => None,
     }
 }
@@ -47,6 +49,7 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
         let (code, body) = match context.key {
             milena_mirror::api::KEY => Box::pin(cluster_mirrors::handle(context, body)).await,
             HIGH_WATERMARKS => with_code(high_watermarks(context, body)),
+            SCHEMA_LOG => with_code(Box::pin(schema_log(context, body)).await),
             _ => with_code(activity(context)),
         };
         encode_with(context.head(), body.len(), [code].into_iter().collect(), |frame| {
@@ -75,6 +78,11 @@ fn high_watermarks(context: &Context<'_>, mut body: &[u8]) -> Result<Vec<u8>, Re
         answer.put_i64(context.node.led_high_watermark(Uuid::from_u128(topic_id), index).unwrap_or(-1));
     }
     Ok(answer)
+}
+
+async fn schema_log(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
+    OnCluster::listed(ClusterAction).check(context)?;
+    crate::schemas::leader::serve(context.node, body).await
 }
 
 fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
@@ -114,6 +122,7 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         unreachable_leaders: node.brokers.unreachable_leaders.lock().clone(),
         default_passwords: if is_admin { node.sasl.with_default_password(&node.image()) } else { Vec::new() },
         blocked_letters: blocked_letters(context),
+        schema_registry: node.schema_registry.lock().clone(),
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
 }
