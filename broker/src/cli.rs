@@ -28,10 +28,10 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use milena_config::Sources;
+use milena_config::{Sources, given};
 use milena_rebalance::commands::{Decommission, Guard, Rebalance, Replicate};
 
-use crate::monitoring::Defaults;
+use crate::monitoring::{Defaults, registry};
 
 /// A drop-in replacement for an Apache Kafka broker.
 #[derive(Debug, Parser)]
@@ -59,11 +59,24 @@ struct ConfigArguments {
     /// Optional property that should override values set in server.properties file
     #[arg(long = "override", value_name = "property=value", value_parser = property)]
     overrides: Vec<(String, String)>,
+    /// Serve a schema registry on 127.0.0.1:8081, unless schema.registry.listener names another address
+    #[arg(long)]
+    schema_registry: bool,
 }
 
 impl ConfigArguments {
-    fn sources(self, environment: Vec<(String, String)>) -> Sources {
-        Sources { file: self.file, environment, overrides: self.overrides }
+    /// Also returns the default for the ports, which `--schema-registry` does not change.
+    fn sources(self, environment: Vec<(String, String)>) -> (Sources, Defaults) {
+        let mut sources = Sources { file: self.file, environment, overrides: self.overrides };
+        let ports = if sources.is_empty() { Defaults::Loopback } else { Defaults::Closed };
+        if self.schema_registry {
+            // The start reports a file that cannot be read.
+            let keys = given(&sources).unwrap_or_default();
+            if keys.get(registry::LISTENER).is_none_or(|address| address.trim().is_empty()) {
+                sources.overrides.push((registry::LISTENER.to_owned(), registry::DEFAULT_LISTENER.to_owned()));
+            }
+        }
+        (sources, ports)
     }
 }
 
@@ -171,7 +184,7 @@ pub fn run(
     match cli.command {
         Some(Command::Storage(command)) => storage::run(&command),
         Some(Command::Stop(arguments)) => stop::run(&arguments, &environment),
-        Some(Command::Check(config)) => check::run(&config.sources(environment), &[]),
+        Some(Command::Check(config)) => check::run(&config.sources(environment).0, &[]),
         Some(Command::Health) => health::ask(&environment),
         Some(Command::Zookeeper(arguments)) => zookeeper::start(&arguments),
         Some(Command::ZookeeperStop(_)) => zookeeper::stop(),
@@ -202,8 +215,7 @@ pub fn run(
                 return daemon::start(&others, &environment);
             }
             let place = if background { Place::Background } else { Place::Foreground };
-            let sources = config.sources(environment);
-            let ports = if sources.is_empty() { Defaults::Loopback } else { Defaults::Closed };
+            let (sources, ports) = config.sources(environment);
             serve::run(&sources, place, serve::Extras { ports, ..serve::Extras::default() })
         }
     }

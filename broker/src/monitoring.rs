@@ -1,4 +1,4 @@
-//! The ports for operators: metrics, health checks and the console.
+//! The ports for operators: metrics, health checks and the console. The schema registry has its port here, too.
 //!
 //! The ports belong to the process, not to the [`Broker`](milena_server::Broker), so health checks are also answered while the
 //! broker starts and stops.
@@ -9,6 +9,7 @@ pub(crate) mod health;
 mod keys;
 mod ports;
 mod readiness;
+pub(crate) mod registry;
 pub(crate) mod report;
 mod sampler;
 mod serving;
@@ -25,6 +26,7 @@ use tokio::runtime::Handle;
 use console::ConsolePort;
 pub(crate) use keys::Defaults;
 pub(crate) use ports::{POD_PORT, Ports};
+use registry::RegistryPort;
 use sampler::Sampled;
 
 /// The open ports. Dropping this closes them.
@@ -34,6 +36,9 @@ pub(crate) struct Monitoring {
     /// The console's configuration, kept until the broker is ready to serve.
     console_port: Option<ConsolePort>,
     console: Option<Console>,
+    /// The same for the schema registry.
+    registry_port: Option<RegistryPort>,
+    registry: Option<Server>,
 }
 
 /// The state of the node that the ports report. `node` is set once the node has started.
@@ -57,13 +62,20 @@ impl Monitoring {
     pub(crate) fn open(ports: Ports, config: &ServerConfig) -> Result<Self, String> {
         let watched = Arc::new(Watched::new());
         let opened = ports.metrics.into_iter().filter_map(|port| serving::open(port, config, &watched).transpose());
-        Ok(Self { servers: opened.collect::<Result<_, _>>()?, watched, console_port: ports.console, console: None })
+        Ok(Self {
+            servers: opened.collect::<Result<_, _>>()?,
+            watched,
+            console_port: ports.console,
+            console: None,
+            registry_port: ports.registry,
+            registry: None,
+        })
     }
 
-    /// Starts the sampler and the console. Call it when the node is ready to serve.
+    /// Starts the sampler, the schema registry and the console. Call it when the node is ready to serve.
     ///
     /// # Errors
-    /// Fails if the port of the console cannot be opened.
+    /// Fails if the port of the registry or of the console cannot be opened.
     pub(crate) fn watch(&mut self, node: &Arc<Node>) -> Result<(), String> {
         self.watched.node.get_or_init(|| Arc::clone(node));
         tokio::spawn(sampler::run(Arc::clone(node), Arc::clone(&self.watched), !self.servers.is_empty()));
@@ -71,7 +83,9 @@ impl Monitoring {
             tokio::spawn(readiness::watch(Arc::clone(node), Arc::clone(&self.watched)));
         }
 
-        self.console = self.console_port.take().map(|port| port.open(node)).transpose()?;
+        self.registry = self.registry_port.take().map(|port| port.open(node)).transpose()?;
+        let registry_port = self.registry.as_ref().map(|registry| registry.address().port());
+        self.console = self.console_port.take().map(|port| port.open(node, registry_port)).transpose()?;
         if let Some(console) = &self.console {
             tracing::info!(target: "milena", "Console: {}", console.url());
         }
@@ -83,9 +97,10 @@ impl Monitoring {
         self.watched.has_users.store(true, Ordering::Release);
     }
 
-    /// Closes the console, and marks the node as stopping.
+    /// Closes the console and the schema registry, and marks the node as stopping.
     pub(crate) fn stopping(&mut self) {
         self.console = None;
+        self.registry = None;
         self.watched.is_stopping.store(true, Ordering::Relaxed);
     }
 }

@@ -422,6 +422,20 @@ metrics! {
     MIRROR_PARTITION_LAG_SECONDS: Gauge "milena_mirror_partition_lag_seconds" [mirror topic partition]
         "The same in seconds.";
 
+    // The schema registry. A broker without one has none of these series.
+    REGISTRY_AVAILABLE: Gauge "milena_schema_registry_available" []
+        "1 if the registry has loaded its topic and can read it.";
+    REGISTRY_READ_ONLY: Gauge "milena_schema_registry_read_only" []
+        "1 if it refuses changes because of its topic or of another writer. `milena doctor` says why.";
+    REGISTRY_SUBJECTS: Gauge "milena_schema_registry_subjects" []
+        "Subjects in the registry.";
+    REGISTRY_SCHEMAS: Gauge "milena_schema_registry_schemas" []
+        "Schemas in the registry.";
+    REGISTRY_SKIPPED: Gauge "milena_schema_registry_skipped_records" [reason]
+        "Records of its topic that it has skipped: `unknown_key` or `bad`.";
+    REGISTRY_CONFLICTS: Gauge "milena_schema_registry_conflicts" []
+        "Ids that name several schemas.";
+
     // The metrics of kafka_exporter. Exactly one node reports each series.
     BROKERS: Gauge "kafka_brokers" []
         "Brokers that are not fenced.";

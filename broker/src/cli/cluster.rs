@@ -22,7 +22,8 @@ use super::{daemon, fail, say, signals::Signals};
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// The ports of a node, each by the text that stands before its host in the node's file.
-const PORTS: [&str; 4] = [BROKER, "CONTROLLER://", "metrics.listener=", "console.listener="];
+const PORTS: [&str; 5] =
+    [BROKER, "CONTROLLER://", "metrics.listener=", "console.listener=", "schema.registry.listener="];
 const BROKER: &str = "PLAINTEXT://";
 
 #[derive(Debug, Args)]
@@ -36,13 +37,16 @@ pub(super) struct Arguments {
     /// The port of the first broker; the others get the next ones. Without it they keep their ports, or get free ones
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
+    /// Serve a schema registry on every node
+    #[arg(long)]
+    schema_registry: bool,
 }
 
 /// One of the brokers.
 struct Node {
     id: u16,
     /// In the order of [`PORTS`].
-    ports: [u16; 4],
+    ports: [u16; 5],
     file: PathBuf,
     output: PathBuf,
     process: Child,
@@ -74,7 +78,7 @@ async fn serve(arguments: &Arguments) -> io::Result<ExitCode> {
             if let Some((node, _)) = nodes.iter().zip(ready).find(|(_, ready)| !ready) {
                 fail(&format!("node {} did not start; it printed to {}", node.id, node.output.display()))
             } else {
-                introduce(&nodes);
+                introduce(&nodes, arguments);
                 tokio::select! {
                     ended = signals.next() => ExitCode::from(ended.exit_code),
                     () = watch(&mut nodes) => fail("all brokers have ended"),
@@ -98,7 +102,7 @@ fn start(arguments: &Arguments) -> io::Result<(Vec<Node>, Vec<io::PipeReader>)> 
         let file = file_of(arguments, id);
         let output = arguments.dir.join(format!("node-{id}.log"));
         let data = std::path::absolute(arguments.dir.join(format!("node-{id}")))?;
-        fs::write(&file, properties(id, &voters, ports, &data))?;
+        fs::write(&file, properties(arguments, id, &voters, ports, &data))?;
         let (ready, to_say_so) = io::pipe()?;
         let stdout = File::create(&output)?;
         let process = Command::new(std::env::current_exe()?)
@@ -121,7 +125,7 @@ fn file_of(arguments: &Arguments, id: u16) -> PathBuf {
 }
 
 /// The ports of each node. All are held until the last one is found, so that they differ.
-fn choose_ports(arguments: &Arguments) -> io::Result<Vec<[u16; 4]>> {
+fn choose_ports(arguments: &Arguments) -> io::Result<Vec<[u16; 5]>> {
     let bind = |port| TcpListener::bind(("127.0.0.1", port));
     let mut sockets = Vec::new();
     for listener in PORTS {
@@ -156,7 +160,8 @@ fn former_port(file: &Path, listener: &str) -> Option<u16> {
     address.rsplit(':').next()?.parse().ok()
 }
 
-fn properties(id: u16, voters: &str, [broker, controller, metrics, console]: [u16; 4], data: &Path) -> String {
+fn properties(arguments: &Arguments, id: u16, voters: &str, ports: [u16; 5], data: &Path) -> String {
+    let [broker, controller, metrics, console, registry] = ports;
     // One node may be lost if there are three.
     let nodes = voters.split(',').count();
     let (replicas, in_sync) = (&nodes.min(3).to_string(), if nodes < 3 { "1" } else { "2" });
@@ -183,10 +188,13 @@ fn properties(id: u16, voters: &str, [broker, controller, metrics, console]: [u1
         // A String takes everything.
         let _ = writeln!(text, "{key}={value}");
     }
+    if arguments.schema_registry {
+        let _ = writeln!(text, "schema.registry.listener=http://127.0.0.1:{registry}");
+    }
     text
 }
 
-fn introduce(nodes: &[Node]) {
+fn introduce(nodes: &[Node], arguments: &Arguments) {
     let list = |start: &str, kind: usize, end: &str| -> Vec<String> {
         nodes.iter().map(|node| format!("{start}:{}{end}", node.ports[kind])).collect()
     };
@@ -196,6 +204,9 @@ fn introduce(nodes: &[Node]) {
     }
     say(&format!("Metrics: {}", list("http://127.0.0.1", 2, "/metrics").join(" ")));
     say(&format!("Console, on any node: {}", list("http://127.0.0.1", 3, "/").join(" ")));
+    if arguments.schema_registry {
+        say(&format!("Schema registry: {}", list("http://127.0.0.1", 4, "").join(",")));
+    }
     say("Ctrl-C stops all of them.");
 }
 
@@ -235,15 +246,15 @@ mod tests {
     #[test]
     fn a_port_is_the_given_one_or_the_former_one_or_a_free_one() {
         let dir = tempfile::tempdir().unwrap();
-        let arguments = |nodes, port| Arguments { nodes, dir: dir.path().to_owned(), port };
+        let arguments = |nodes, port| Arguments { nodes, dir: dir.path().to_owned(), port, schema_registry: true };
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = socket.local_addr().unwrap().port();
         let former = choose_ports(&arguments(1, None)).unwrap();
         let file = file_of(&arguments(1, None), 1);
-        fs::write(&file, properties(1, "", former[0], dir.path())).unwrap();
+        fs::write(&file, properties(&arguments(1, None), 1, "", former[0], dir.path())).unwrap();
         assert_eq!(choose_ports(&arguments(1, None)).unwrap(), former);
 
-        fs::write(&file, properties(1, "", [taken, former[0][1], 0, 0], dir.path())).unwrap();
+        fs::write(&file, properties(&arguments(1, None), 1, "", [taken, former[0][1], 0, 0, 0], dir.path())).unwrap();
         let ports = choose_ports(&arguments(2, None)).unwrap();
         assert!(ports[0][0] != taken && ports[0][1] == former[0][1], "{ports:?}");
         assert_eq!(choose_ports(&arguments(1, Some(former[0][0]))).unwrap()[0][..2], former[0][..2]);

@@ -103,7 +103,11 @@ async fn try_to_create(node: &Node, topic: &CreatableTopic) -> bool {
     if replicas.max(0) as usize > node.image().brokers.alive().count() {
         return false;
     }
-    let request = CreateTopicsRequest::default().with_topics(vec![topic.clone()]);
+    let mut topic = topic.clone();
+    if node.config.protects_topic(&topic.name) {
+        milena_server::schemas::complete_topic(node, &mut topic);
+    }
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]);
     let Ok(answer) = node.submit((7, request), CONTROLLER_TIMEOUT).await else { return false };
     for row in answer.topics {
         let (name, message) = (row.name.0, row.error_message.unwrap_or_default());

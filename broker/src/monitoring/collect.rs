@@ -6,6 +6,7 @@ mod mirrors;
 mod process;
 mod replicas;
 mod requests;
+mod schemas;
 mod shares;
 mod tiering;
 
@@ -59,6 +60,7 @@ impl Facts {
             replicas::write_log_dirs(out, node, &watched.sampled);
             tiering::write(out, node);
             mirrors::write(out, node, *detail);
+            schemas::write(out, node);
             groups.write(out, *detail);
             let dropped_series = groups.dropped_series + shares::write(out, node, *detail);
             out.put(&table::DROPPED_SERIES, &[], dropped_series);

@@ -73,22 +73,23 @@ impl ConsolePort {
     }
 
     /// Opens the port. The console connects to the address that this broker has registered.
-    pub(super) fn open(mut self, node: &Arc<Node>) -> Result<Console, String> {
-        let mut opened = self.start(node);
+    /// `registry_port` is the port that this node's schema registry has bound.
+    pub(super) fn open(mut self, node: &Arc<Node>, registry_port: Option<u16>) -> Result<Console, String> {
+        let mut opened = self.start(node, registry_port);
         if self.is_default && opened.is_err() {
             "http://127.0.0.1:0".clone_into(&mut self.keys.listener);
-            opened = self.start(node);
+            opened = self.start(node, registry_port);
         }
         opened.map_err(|error| format!("the console cannot listen on {}: {error}", self.keys.listener))
     }
 
-    fn start(&self, node: &Arc<Node>) -> io::Result<Console> {
+    fn start(&self, node: &Arc<Node>, registry_port: Option<u16>) -> io::Result<Console> {
         let image = node.image();
         let own = image.brokers.get(node.id).and_then(|broker| broker.end_point(&self.listener_name));
         let own = own.ok_or_else(|| io::Error::other(format!("{} is not advertised", self.listener_name)))?;
 
         let schemas = self.schemas.clone().or_else(|| {
-            let keys = own_registry_keys(&node.config, &own.host, &self.protection)?;
+            let keys = own_registry_keys(&node.config, &own.host, registry_port?, &self.protection)?;
             let warn = |reason: &String| {
                 tracing::warn!(target: "milena", "The console cannot use the schema registry of this node: {reason}");
             };
@@ -126,9 +127,11 @@ fn registry_keys(config: &ServerConfig) -> BTreeMap<String, String> {
 fn own_registry_keys(
     config: &ServerConfig,
     advertised_host: &str,
+    port: u16,
     protection: &Protection,
 ) -> Option<BTreeMap<String, String>> {
     let mut address: milena_http::Address = value(config, "schema.registry.listener")?.parse().ok()?;
+    address.port = port;
     let ip = address.host.parse::<IpAddr>().ok();
     let takes_passwords = address.secure || address.host == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
     if address.host.is_empty() || ip.is_some_and(|ip| ip.is_unspecified()) {
@@ -151,7 +154,7 @@ fn own_registry_keys(
 }
 
 /// Whether the node has SASL, client certificates or an authorizer anywhere.
-fn is_secured(config: &ServerConfig) -> bool {
+pub(super) fn is_secured(config: &ServerConfig) -> bool {
     let asks_for_certificates = |keys: BTreeMap<String, String>| {
         keys.get("ssl.client.auth").is_some_and(|wish| !wish.trim().eq_ignore_ascii_case("none"))
     };
@@ -186,12 +189,13 @@ mod tests {
     fn the_own_registry_gets_only_the_password_of_a_user_and_only_in_private() {
         for (listener, url, has_password) in [
             ("https://:8081", "https://node.test:8081", true),
-            ("http://127.0.0.1:8081", "http://127.0.0.1:8081", true),
+            ("http://127.0.0.1:0", "http://127.0.0.1:8081", true),
             ("http://0.0.0.0:8081", "http://127.0.0.1:8081", false),
         ] {
             let properties = [("schema.registry.listener", listener), ("console.basic.auth.user.info", "a:b")];
             let config = ServerConfig::from_properties(properties).unwrap();
-            let keys = own_registry_keys(&config, "node.test", &Protection::Login { mechanisms: Vec::new() }).unwrap();
+            let keys =
+                own_registry_keys(&config, "node.test", 8081, &Protection::Login { mechanisms: Vec::new() }).unwrap();
             assert_eq!(keys[registry::URL], url);
             assert_eq!(keys.contains_key("basic.auth.credentials.source"), has_password, "{listener}");
             assert!(!keys.contains_key("basic.auth.user.info"));

@@ -1,4 +1,4 @@
-//! Reads the keys that the metrics and the console have in common.
+//! Reads the keys that the metrics, the console and the schema registry have in common.
 
 use std::sync::Arc;
 

@@ -11,6 +11,7 @@ use milena_metrics::{Allowlist, Dialect, Rules};
 
 use super::console::ConsolePort;
 use super::keys::{Defaults, choice, flag, invalid, tls, value};
+use super::registry::RegistryPort;
 
 const METRICS_LISTENER: &str = "metrics.listener";
 const DEFAULT_METRICS_LISTENER: &str = "http://127.0.0.1:9404";
@@ -21,6 +22,7 @@ pub(crate) const POD_PORT: u16 = 9403;
 pub(crate) struct Ports {
     pub(super) metrics: Vec<MetricsPort>,
     pub(super) console: Option<ConsolePort>,
+    pub(super) registry: Option<RegistryPort>,
 }
 
 /// One port with metrics and health checks.
@@ -100,7 +102,7 @@ impl Ports {
             let address = Address { secure: false, host: String::new(), port: POD_PORT };
             metrics.push(port(address, Origin::Pod, Dialect::Default));
         }
-        Ok(Self { metrics, console: ConsolePort::read(config, defaults)? })
+        Ok(Self { metrics, console: ConsolePort::read(config, defaults)?, registry: RegistryPort::read(config)? })
     }
 }
 

@@ -17,6 +17,7 @@ mod local_cluster;
 mod producers;
 #[path = "../replication/main.rs"]
 mod replication;
+mod schema_registry;
 mod secured_upgrade;
 mod share_groups;
 #[expect(dead_code, reason = "each test program uses another part of it")]

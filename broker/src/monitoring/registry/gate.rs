@@ -1,0 +1,85 @@
+//! Checks the headers, the login and the ACLs of a request, and logs the changes that it makes.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use milena_metadata::acl::AclOperation::{AlterConfigs, Describe, Write};
+use milena_metadata::acl::{CLUSTER_NAME, ResourceType};
+use milena_protocol::principal::Principal;
+use milena_registry::{Need, Request, Response};
+use milena_server::node::Node;
+use milena_server::schemas::Caller;
+
+use super::logins::Logins;
+use super::policy::{self, Entry};
+use super::store::{Call, Store};
+
+pub(super) struct Gate {
+    pub(super) node: Arc<Node>,
+    pub(super) entry: Entry,
+    pub(super) logins: Logins,
+    pub(super) store: Rc<Store>,
+}
+
+impl Gate {
+    pub(super) async fn answer(self: Rc<Self>, http: milena_http::Request) -> milena_http::Response {
+        let (Ok(Response { status, body }) | Err(Response { status, body })) = Box::pin(self.admit(&http)).await;
+        let response = milena_http::Response::new(status, policy::content_type(&http), body)
+            .with_header("x-content-type-options", "nosniff")
+            .with_header("cross-origin-resource-policy", "same-origin")
+            .with_header("cache-control", "no-store");
+        if status == 401 { response.with_header("www-authenticate", "Basic realm=\"schemas\"") } else { response }
+    }
+
+    async fn admit(&self, http: &milena_http::Request) -> Result<Response, Response> {
+        self.entry.check(http)?;
+        let caller = Caller { principal: self.log_in(http).await?, host: http.peer.ip() };
+
+        let method = if http.method == "HEAD" { "GET" } else { http.method.as_str() };
+        let target = if http.query.is_empty() { http.path.clone() } else { format!("{}?{}", http.path, http.query) };
+        let request = Request::parse(method, &target, &http.body)?;
+        if request.is_write() && matches!(self.entry, Entry::Open { may_write: false, .. }) {
+            return Err(Response::error(403, 40301, "schema.registry.anonymous.access allows only reads."));
+        }
+        for need in request.needs() {
+            self.authorize(&caller, &need)?;
+        }
+
+        let call = Call { request: &request, caller: &caller, method, target: &target };
+        if policy::is_lookup_by_id(method, &http.path) {
+            let names_subject = http.parameter("subject").is_some_and(|subject| !subject.is_empty());
+            if let Some(response) = self.store.known(&call, names_subject).await {
+                return Ok(response);
+            }
+        }
+        Ok(self.store.answer(&call).await)
+    }
+
+    async fn log_in(&self, http: &milena_http::Request) -> Result<Principal, Response> {
+        let Entry::Login { listener } = &self.entry else { return Ok(Principal::anonymous()) };
+        let Some(header) = http.header("authorization") else {
+            return Err(Response::error(401, 40101, "Log in with the password or the token of a Kafka user."));
+        };
+        let user = self.logins.user(listener, header).await;
+        user.map(|user| Principal::user(&user)).ok_or_else(|| {
+            // The user name is not logged, because it may be a password in the wrong place.
+            tracing::info!(target: super::LOGGER, "A login from {} failed", http.peer.ip());
+            Response::error(401, 40101, "The user name, the password or the token is wrong.")
+        })
+    }
+
+    fn authorize(&self, caller: &Caller, need: &Need) -> Result<(), Response> {
+        let (operation, resource_type, name) = match need {
+            Need::Login => return Ok(()),
+            Need::Describe(topic) => (Describe, ResourceType::Topic, topic.as_str()),
+            Need::Write(topic) => (Write, ResourceType::Topic, topic.as_str()),
+            Need::AlterConfigs(topic) => (AlterConfigs, ResourceType::Topic, topic.as_str()),
+            Need::AlterCluster => (AlterConfigs, ResourceType::Cluster, CLUSTER_NAME),
+        };
+        if caller.may(&self.node, operation, resource_type, name) {
+            return Ok(());
+        }
+        let message = format!("{} needs {operation:?} on {resource_type:?} {name:.300}.", caller.principal);
+        Err(Response::error(403, 40301, message))
+    }
+}
