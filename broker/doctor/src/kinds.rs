@@ -17,10 +17,11 @@ macro_rules! kinds {
 }
 
 pub(crate) mod mirrors;
+pub(crate) mod schemas;
 
 /// Returns the place of a kind in the list.
 pub(crate) fn rank(id: &str) -> Option<usize> {
-    ALL.iter().chain(mirrors::ALL).position(|kind| kind.id == id)
+    ALL.iter().chain(mirrors::ALL).chain(schemas::ALL).position(|kind| kind.id == id)
 }
 
 kinds! {
@@ -488,7 +489,8 @@ mod tests {
             ["error", "warning", "note"].contains(&severity).then_some((id, severity))
         });
 
-        let kinds: Vec<_> = ALL.iter().chain(mirrors::ALL).map(|kind| (kind.id, kind.severity.name())).collect();
+        let kinds: Vec<_> =
+            ALL.iter().chain(mirrors::ALL).chain(schemas::ALL).map(|kind| (kind.id, kind.severity.name())).collect();
         assert_eq!(rows.collect::<Vec<_>>(), kinds);
     }
 }

@@ -11,6 +11,7 @@ mod mirrors;
 mod offsets;
 mod partitions;
 mod quorum;
+mod schemas;
 mod store;
 mod transactions;
 

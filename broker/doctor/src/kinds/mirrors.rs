@@ -1,4 +1,4 @@
-//! The findings about mirrors. They follow all others in the list.
+//! The findings about mirrors. They follow those of the parent module in the list.
 
 use super::{Error, Kind, Note, Warning};
 

@@ -1,0 +1,47 @@
+//! Checks what the schema registries in the brokers report.
+
+use milena_client::activity::Activity;
+
+use crate::{
+    kinds::schemas as kinds,
+    report::{Finding, Observations},
+};
+
+pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
+    let mut seen = Observations::default();
+    for (id, activity) in brokers {
+        let Some(registry) = &activity.schema_registry else { continue };
+        let some = |count: usize, what: &str| (count > 0).then(|| format!("{count} {what}"));
+        for (kind, evidence) in [
+            (&kinds::REGISTRY_UNAVAILABLE, registry.failure.clone()),
+            (&kinds::REGISTRY_TOPIC_UNFIT, registry.unfitness.clone()),
+            (&kinds::REGISTRY_CONFLICTS, some(registry.conflicts, "ids")),
+            (&kinds::REGISTRY_BAD_RECORDS, some(registry.bad_records, "records")),
+            (&kinds::REGISTRY_UNKNOWN_KEYS, some(registry.unknown_keys, "records")),
+            (&kinds::REGISTRY_READ_ONLY, registry.other_writer.clone()),
+        ] {
+            if let Some(evidence) = evidence {
+                seen.add(kind, format!("broker {id}: {evidence}"), []);
+            }
+        }
+    }
+    seen.findings()
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_client::activity::SchemaRegistry;
+
+    use super::*;
+    use crate::report::ids;
+
+    #[test]
+    fn only_a_registry_with_a_problem_has_findings() {
+        let check = |schema_registry| ids(&judge(&[(1, Activity { schema_registry, ..Activity::default() })]));
+        let healthy = SchemaRegistry { is_loaded: true, subjects: 2, schemas: 3, ..SchemaRegistry::default() };
+        assert_eq!(check(None), [""; 0]);
+        assert_eq!(check(Some(healthy.clone())), [""; 0]);
+        let unfit = SchemaRegistry { unfitness: Some("delete".to_owned()), unknown_keys: 1, ..healthy };
+        assert_eq!(check(Some(unfit)), ["registry-topic-unfit", "registry-unknown-keys"]);
+    }
+}
