@@ -17,11 +17,12 @@ const SECONDS_PER_INPUT: u32 = 5;
 const INPUT_BYTES_MAX: u32 = 16 * 1024;
 
 /// A target, and the features that it needs.
-const TARGETS: [(&str, &[&str]); 6] = [
+const TARGETS: [(&str, &[&str]); 7] = [
     ("frame_dispatch", &["--features", "broker"]),
     ("segment_recovery", &[]),
     ("request_decode", &[]),
     ("record_batch", &[]),
+    ("avro", &[]),
     ("decompress", &[]),
     ("metadata_log", &[]),
 ];
