@@ -20,7 +20,8 @@ use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
-use session::{Patterns, Session, counted, printable, refusal, section};
+use session::{Patterns, Session, refusal};
+pub(super) use session::{counted, printable, section};
 
 const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,

@@ -2,6 +2,7 @@
 //!
 //! As with Kafka's tool, `--timeout-ms` and errors of brokers end it with a message and exit code 0.
 
+mod decoder;
 mod formatter;
 pub(super) mod printer;
 

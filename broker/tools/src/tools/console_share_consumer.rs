@@ -49,6 +49,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     properties.set_default("client.id", "console-share-consumer");
     let printer = Printer::new(&options, "reject-message-on-error", shell)?;
     let client = shell.client_with(&options, &mut properties)?;
-    let consumer = ShareConsumer::new(client, options.required("topic")?, &properties).map_err(End::of_class)?;
-    printer.run(Reader::Share(Box::new(consumer), acknowledge), &options, shell).await
+    let topic = options.required("topic")?;
+    let consumer = ShareConsumer::new(client, topic, &properties).map_err(End::of_class)?;
+    printer.run(Reader::Share(Box::new(consumer), topic.to_owned(), acknowledge), &options, shell).await
 }

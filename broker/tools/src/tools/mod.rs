@@ -48,6 +48,7 @@ tools! {
     "leader-election" => leader_election, LeaderElectionCommand, "Elect preferred leaders, or replicas that are not in sync";
     "reassign-partitions" => reassign_partitions, ReassignPartitionsCommand, "Move replicas between brokers and between log dirs";
     "cluster-mirrors" => cluster_mirrors, ClusterMirrorCommand, "Copy another cluster with equal offsets, compare both, and cut over";
+    "schemas" => schemas, SchemasCommand, "Compare two schema registries, or copy one with its ids";
     "replica-verification" => replica_verification, ReplicaVerificationTool, "Compare the records of replicas";
     "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find those that hang";
     "delete-records" => delete_records, DeleteRecordsCommand, "Delete the records before an offset";

@@ -120,7 +120,7 @@ pub(super) fn may_pass(error: &Error) -> bool {
 }
 
 /// A line without characters that control a terminal or the direction of text. The source chooses names and messages.
-pub(super) fn printable(line: &str) -> String {
+pub(crate) fn printable(line: &str) -> String {
     line.replace(
         |char: char| char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'),
         "?",
@@ -128,12 +128,12 @@ pub(super) fn printable(line: &str) -> String {
 }
 
 /// Such as `1 topic` or `2 topics`.
-pub(super) fn counted(count: usize, noun: &str) -> String {
+pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// A title and the first of its lines; nothing without lines.
-pub(super) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
+pub(crate) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut lines = lines.into_iter();
     let mut shown: Vec<String> = lines.by_ref().take(LINES_MAX).map(|line| format!("  {line}")).collect();
     if !shown.is_empty() {

@@ -11,7 +11,8 @@ use crate::{
 
 /// What a record does not say about itself.
 #[derive(Clone, Copy)]
-pub(super) struct Origin {
+pub(super) struct Origin<'a> {
+    pub(super) topic: &'a str,
     pub(super) partition: i32,
     /// Only in a share group.
     pub(super) delivery_count: Option<i16>,
@@ -44,7 +45,7 @@ impl Formatter {
     }
 
     /// Appends the text of a record to `line`.
-    pub(super) fn format(&self, origin: Origin, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn format(&self, origin: Origin<'_>, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
         match self {
             Self::Columns(columns) => columns.format(origin, record, line),
             Self::Nothing => Ok(()),
@@ -113,7 +114,7 @@ impl Columns {
         })
     }
 
-    fn format(&self, origin: Origin, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
+    fn format(&self, origin: Origin<'_>, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
         let null = self.null_literal.as_bytes();
         for (place, column) in (1..).zip(&self.shown) {
             match column {
@@ -164,7 +165,7 @@ fn deserializer(class: Option<&str>) -> Result<Deserializer, Error> {
     })
 }
 
-fn escaped(byte: u8) -> Vec<u8> {
+pub(super) fn escaped(byte: u8) -> Vec<u8> {
     if (b' '..=b'~').contains(&byte) && byte != b'\\' { vec![byte] } else { format!("\\x{byte:02X}").into_bytes() }
 }
 

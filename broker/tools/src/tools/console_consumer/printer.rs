@@ -9,7 +9,10 @@ use milena_client::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::formatter::{Formatter, Origin};
+use super::{
+    decoder::Decoder,
+    formatter::{Formatter, Origin},
+};
 use crate::{
     options::{Opt, Options, flag, value},
     shell::{End, Shell},
@@ -26,7 +29,8 @@ pub(crate) const OPTIONS: &[Opt] = &[
         "key=value",
         "How records are printed: print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key, \
          print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
-         value.deserializer, headers.deserializer.",
+         value.deserializer, headers.deserializer. With schema.registry.url, Avro, Protobuf and JSON Schema are \
+         printed as JSON.",
     ),
     value(&["formatter-config"], "file", "Properties file with the keys of --formatter-property."),
     value(&["key-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for keys."),
@@ -39,24 +43,28 @@ pub(crate) const OPTIONS: &[Opt] = &[
 /// Where records come from.
 pub(crate) enum Reader {
     Consumer(Box<Consumer>),
-    /// With the acknowledgement for a printed record.
-    Share(Box<ShareConsumer>, Acknowledge),
+    /// With its topic, and the acknowledgement for a printed record.
+    Share(Box<ShareConsumer>, String, Acknowledge),
 }
 
 impl Reader {
     /// `take` returns what became of the record, and whether it wants another one.
-    async fn poll(&mut self, mut take: impl FnMut(Origin, &Record<'_>) -> (Fate, bool)) -> Result<(), Error> {
+    async fn poll(&mut self, mut take: impl FnMut(Origin<'_>, &Record<'_>) -> (Fate, bool)) -> Result<(), Error> {
         match self {
             Self::Consumer(consumer) => {
                 let polling = consumer.poll(|partition, record| {
-                    let (_, wants_more) = take(Origin { partition: partition.partition, delivery_count: None }, record);
+                    let origin =
+                        Origin { topic: &partition.topic, partition: partition.partition, delivery_count: None };
+                    let (_, wants_more) = take(origin, record);
                     if wants_more { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 });
                 polling.await
             }
-            Self::Share(consumer, of_printed) => {
+            Self::Share(consumer, topic, of_printed) => {
+                let topic = topic.as_str();
                 let polling = consumer.poll(|it| {
-                    let (fate, wants_more) = take(Origin { partition: it.partition, delivery_count: Some(it.delivery_count) }, it.record);
+                    let origin = Origin { topic, partition: it.partition, delivery_count: Some(it.delivery_count) };
+                    let (fate, wants_more) = take(origin, it.record);
                     let acknowledge = match fate {
                         Fate::Printed => *of_printed,
                         Fate::Skipped => Acknowledge::Reject,
@@ -72,7 +80,7 @@ impl Reader {
     async fn close(self) {
         match self {
             Self::Consumer(consumer) => Box::pin(consumer.close()).await,
-            Self::Share(consumer, _) => Box::pin(consumer.close()).await,
+            Self::Share(consumer, ..) => Box::pin(consumer.close()).await,
         }
     }
 }
@@ -90,6 +98,7 @@ enum Fate {
 /// Prints records and counts them.
 pub(crate) struct Printer {
     formatter: Formatter,
+    decoder: Option<Decoder>,
     skips_errors: bool,
     /// Write each record at once: a commit must not cover records that are still in a buffer when the reader goes away.
     is_unbuffered: bool,
@@ -110,8 +119,12 @@ impl Printer {
         }
         properties.set_pairs(options.values("formatter-property"));
         let timeout_ms = options.parsed::<i64>("timeout-ms")?.and_then(|ms| u64::try_from(ms).ok());
+        let mut class = options.value("formatter")?;
+        let decoder = Decoder::new(&mut class, &mut properties, shell)?;
+        let formatter = Formatter::new(class, &properties)?;
         Ok(Self {
-            formatter: Formatter::new(options.value("formatter")?, &properties)?,
+            decoder: decoder.filter(|_| matches!(formatter, Formatter::Columns(_))),
+            formatter,
             skips_errors: options.has(skip_option),
             is_unbuffered: false,
             count: 0,
@@ -145,7 +158,9 @@ impl Printer {
         let mut last_record = Instant::now();
         while self.count < self.count_max {
             let (count_before, time_left) = (self.count, self.silence_max.saturating_sub(last_record.elapsed()));
-            if let Reader::Share(consumer, _) = &mut *reader && self.count_max < i64::MAX {
+            if let Reader::Share(consumer, ..) = &mut *reader
+                && self.count_max < i64::MAX
+            {
                 consumer.limit(self.count_max - self.count);
             }
             let mut printed = Ok(Fate::Printed);
@@ -170,9 +185,12 @@ impl Printer {
         Ok(())
     }
 
-    fn print(&mut self, origin: Origin, record: &Record<'_>, shell: &mut Shell) -> Result<Fate, End> {
+    fn print(&mut self, origin: Origin<'_>, record: &Record<'_>, shell: &mut Shell) -> Result<Fate, End> {
         self.count += 1;
         self.line.clear();
+        let [key, value] = self.decoder.as_ref().map(|it| it.texts(origin, record, shell)).unwrap_or_default();
+        let (key, value) = (key.as_deref().or(record.key), value.as_deref().or(record.value));
+        let record = &Record { key, value, headers: record.headers.clone(), ..*record };
         match self.formatter.format(origin, record, &mut self.line).map_err(|error| error.with_class()) {
             Ok(()) => shell.output().write_all(&self.line).map_err(|_| output_closed(shell))?,
             Err(error) if self.skips_errors => {
@@ -182,9 +200,9 @@ impl Printer {
             Err(error) => return Err(End::failed(format!("ERROR Unknown error when running consumer: {error}"))),
         }
         if self.is_unbuffered {
- shell.output().flush().map_err(|_| output_closed(shell))?;
-}
-Ok(Fate::Printed)
+            shell.output().flush().map_err(|_| output_closed(shell))?;
+        }
+        Ok(Fate::Printed)
     }
 }
 

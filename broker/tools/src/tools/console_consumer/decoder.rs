@@ -1,0 +1,124 @@
+//! Turns keys and values that name a schema into JSON, with the registry of `schema.registry.url`.
+//!
+//! The consumer blocks while the registry is asked. So no commit or acknowledgement covers a record that is not printed yet.
+
+use std::thread;
+
+use milena_client::{
+    properties::Properties,
+    records::Record,
+    registry::{Lookup, Registry, URL},
+};
+use milena_schema::wire::{self, SchemaId};
+
+use super::formatter::{Origin, escaped};
+use crate::{
+    shell::{End, Shell},
+    tools::cluster_mirrors::printable,
+};
+
+/// The classes of Confluent's console consumers, without their packages.
+const FORMATTERS: [&str; 3] = ["AvroMessageFormatter", "ProtobufMessageFormatter", "JsonSchemaMessageFormatter"];
+const CONFLUENT_DESERIALIZERS: &str = "io.confluent.kafka.serializers.";
+
+pub(super) struct Decoder {
+    registry: Registry,
+    decodes_keys: bool,
+    decodes_values: bool,
+}
+
+impl Decoder {
+    /// Returns `None` without a URL. Removes the Confluent classes that the decoder replaces from `class` and `properties`.
+    pub(super) fn new(
+        class: &mut Option<&str>,
+        properties: &mut Properties,
+        shell: &Shell,
+    ) -> Result<Option<Self>, End> {
+        let confluent = class.take_if(|class| class.rsplit('.').next().is_some_and(|name| FORMATTERS.contains(&name)));
+        let mut keys = properties.0.clone();
+        if keys.contains_key(URL) {
+            shell.resolve(&mut keys)?;
+        }
+        let Some(registry) = Registry::new(&keys)? else {
+            let refusal = |class: &str| End::failed(format!("{class} needs --formatter-property {URL}=URL"));
+            return confluent.map_or(Ok(None), |class| Err(refusal(class)));
+        };
+
+        properties
+            .0
+            .retain(|key, value| !(key.ends_with(".deserializer") && value.starts_with(CONFLUENT_DESERIALIZERS)));
+        let is_unset = |key: &str| properties.get(key).is_none_or(str::is_empty);
+        let prints_values = properties.get("print.value").is_none() || properties.is_true("print.value");
+        Ok(Some(Self {
+            registry,
+            decodes_keys: properties.is_true("print.key") && is_unset("key.deserializer"),
+            decodes_values: prints_values && is_unset("value.deserializer"),
+        }))
+    }
+
+    /// The texts that replace the key and the value. Bytes that cannot be decoded cause a warning, and are escaped.
+    pub(super) fn texts(&self, origin: Origin<'_>, record: &Record<'_>, shell: &mut Shell) -> [Option<Vec<u8>>; 2] {
+        let parts = [
+            ("key", record.key.filter(|_| self.decodes_keys), wire::KEY_HEADER),
+            ("value", record.value.filter(|_| self.decodes_values), wire::VALUE_HEADER),
+        ];
+        parts.map(|(part, bytes, header)| {
+            let bytes = bytes?;
+            let header = record.headers().filter(|it| it.key == header.as_bytes()).last().and_then(|it| it.value);
+            let (id, payload) = wire::split(bytes, header)?;
+            Some(self.decode(id, origin.topic, part == "key", &payload).unwrap_or_else(|reason| {
+                let place = format!("offset {} of {}-{}", record.offset, origin.topic, origin.partition);
+                shell.complain(printable(&format!(
+                    "WARN Cannot decode the {part} at {place} with schema {id}: {reason}"
+                )));
+                bytes.iter().flat_map(|byte| escaped(*byte)).collect()
+            }))
+        })
+    }
+
+    fn decode(&self, id: SchemaId, topic: &str, is_key: bool, payload: &[u8]) -> Result<Vec<u8>, String> {
+        // A thread that runs a runtime cannot wait for a future.
+        let fetch = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let found = runtime.map_err(|error| error.to_string())?.block_on(self.registry.schema(id, topic, is_key));
+            found.map_err(|error| error.to_string())
+        };
+        let schema = match self.registry.cached(&Lookup::new(id, topic, is_key)) {
+            Some(found) => found.map_err(|error| error.to_string())?,
+            None => thread::scope(|scope| scope.spawn(fetch).join()).map_err(|_| "the lookup failed".to_owned())??,
+        };
+        Ok(schema.decode(payload).map_err(|error| error.0)?.to_string().into_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const AVRO: &str = "io.confluent.kafka.formatter.AvroMessageFormatter";
+
+    /// Returns the remaining class, and whether keys and values are decoded. No request is sent.
+    fn check(mut class: Option<&'static str>, pairs: &[&str]) -> (Option<&'static str>, Option<(bool, bool)>) {
+        let mut properties = Properties::default();
+        properties.set_pairs(pairs.iter().copied());
+        let decoder = Decoder::new(&mut class, &mut properties, &Shell::without_files()).unwrap();
+        (class, decoder.map(|it| (it.decodes_keys, it.decodes_values)))
+    }
+
+    #[test]
+    fn only_printed_parts_without_a_deserializer_are_decoded() {
+        let url = "schema.registry.url=http://registry.invalid";
+        let long = "key.deserializer=org.apache.kafka.common.serialization.LongDeserializer";
+        let avro = "value.deserializer=io.confluent.kafka.serializers.KafkaAvroDeserializer";
+        assert_eq!(check(Some("a.B"), &["print.key=true"]), (Some("a.B"), None));
+        assert_eq!(check(Some(AVRO), &[url]), (None, Some((false, true))));
+        assert_eq!(check(None, &[url, "print.key=true", "print.value=false"]), (None, Some((true, false))));
+        assert_eq!(check(None, &[url, "print.key=true", long, avro]), (None, Some((false, true))));
+    }
+
+    #[test]
+    fn a_formatter_of_confluent_needs_a_url() {
+        let refusal = Decoder::new(&mut Some(AVRO), &mut Properties::default(), &Shell::without_files()).err().unwrap();
+        assert!(refusal.stderr.contains(URL), "{refusal:?}");
+    }
+}
