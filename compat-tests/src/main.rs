@@ -34,6 +34,7 @@ mod readable;
 mod recording;
 mod runner;
 mod scenarios;
+mod schemas;
 mod share_failover;
 mod side_by_side;
 mod soak;
@@ -201,6 +202,8 @@ enum Task {
     Moving(moving::Options),
     /// Milena follows a running Apache Kafka or Milena with equal offsets, and takes over its clients.
     Mirroring(mirroring::Options),
+    /// The schema registry with real clients, under kills, and on the topic of another registry.
+    Schemas(schemas::Options),
     /// Run the commands of the pages in `docs/guides`, and compare what they print with the pages.
     Guides {
         /// Only the pages with this in their names. The page `kubernetes` runs only with exactly that name.
@@ -309,6 +312,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),
         Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
+        Task::Schemas(options) => schemas::run(&options, &tools),
         Task::Guides { only, .. } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
         Task::Guides { only, all } => Ok(guides::run(&tools, only.as_deref(), all)),
         Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),

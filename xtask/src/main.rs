@@ -192,6 +192,12 @@ enum Task {
         #[arg(long)]
         planted: bool,
     },
+    /// Tests the schema registry with real clients, kills and a takeover; installs these clients first.
+    Schemas {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// Three nodes with round trips and syncs of 300 ms keep their controller, and survive a kill.
     Distant {
         /// How long they must keep it.
@@ -247,6 +253,7 @@ fn main() -> ExitCode {
         Task::Upgrade { from } => parts::upgrade(&from),
         Task::Moving { only, planted } => parts::moving(only.as_deref(), planted),
         Task::Mirroring { only, planted } => parts::mirroring(only.as_deref(), planted),
+        Task::Schemas { only } => parts::schemas(only.as_deref()),
         Task::Soak { minutes } => parts::soak(minutes),
         Task::Distant { seconds } => parts::distant(seconds),
         Task::Crash { groups, rounds, seed } => parts::crash(groups, rounds, seed),

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Longer runs of the gate's samples, with new seeds: arguments of `compat`. The longest come first.
-const CLUSTERS: [&str; 18] = [
+const CLUSTERS: [&str; 19] = [
     "moving --all",
     "mirroring --all",
     "kubernetes --all",
@@ -36,6 +36,7 @@ const CLUSTERS: [&str; 18] = [
     "cluster-faults --groups --rounds 4",
     "moving --planted",
     "mirroring --planted",
+    "schemas --all",
     "zookeeper",
     "soak --minutes 3",
     "distant --seconds 30",
@@ -114,6 +115,7 @@ fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     Tools::at_default().install_older_kafkas()?;
     Tools::at_default().install_emulators()?;
     Tools::at_default().install_franz_go()?;
+    Tools::at_default().install_schema_clients()?;
     let (compat, broker) = (built.program("compat")?, built.program("milena")?);
     let jobs = |list: &[&str]| -> Vec<Job> {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()

@@ -160,6 +160,14 @@ pub(crate) fn mirroring(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
     compat_alone(&arguments)
 }
 
+/// All cases of the schema registry, or some of them.
+pub(crate) fn schemas(only: Option<&str>) -> Outcome<bool> {
+    Tools::install()?.install_schema_clients()?;
+    let mut arguments = vec!["schemas", "--all"];
+    arguments.extend(option("--only", only));
+    compat_alone(&arguments)
+}
+
 /// Three nodes with slow networks and disks.
 pub(crate) fn distant(seconds: u64) -> Outcome<bool> {
     compat_alone(&["distant", "--seconds", &seconds.to_string()])

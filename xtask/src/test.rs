@@ -16,7 +16,7 @@ use crate::{
 
 /// The samples of the tests with real processes: names, and arguments of `compat`. The longest of a list come first.
 /// Their seeds are fixed; `--all` draws new ones.
-const CLUSTERS: [(&str, &str); 13] = [
+const CLUSTERS: [(&str, &str); 14] = [
     ("three nodes that break", "cluster-faults --seed 1 --rounds 4 --faults 1"),
     ("compacted and tiered topics on nodes that break", "cluster-faults --tables --tiered --seed 1 --faults 1"),
     ("guides", "guides"),
@@ -29,6 +29,7 @@ const CLUSTERS: [(&str, &str); 13] = [
     ("two waves of the soak", "soak"),
     ("Streams in a streams group on a node that is killed", "streams-failover"),
     ("share consumers on nodes that are killed", "share-failover"),
+    ("the schema registry with a client, and under kills", "schemas"),
     ("three distant nodes", "distant --seconds 10"),
 ];
 /// Not beside [`CLUSTERS`]: their copies of the mounts would keep a disk that has lost its power.

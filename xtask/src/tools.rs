@@ -11,6 +11,7 @@ mod kdc;
 mod kubernetes;
 mod prometheus;
 mod release;
+mod schema_clients;
 mod seaweedfs;
 
 use std::{
@@ -138,6 +139,7 @@ impl Tools {
             tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
         }
         tools.install_python(&CONFLUENT_KAFKA.replace("==", "-"), CONFLUENT_KAFKA, &[])?;
+        tools.install_python_serializers()?;
         tools.install_python(&MSK_SIGNER.replace("==", "-"), MSK_SIGNER, &MSK_SIGNER_LIBRARIES)?;
         tools.install_npm("kafkajs", KAFKAJS_VERSION)?;
         tools.install_npm("typescript", TYPESCRIPT_VERSION)?;
@@ -294,10 +296,10 @@ impl Tools {
         download(install.args(["-tags", TELEGRAF_TAGS, TELEGRAF]))
     }
 
-    /// Builds `compat-tests/go`, which only `cargo xtask mirroring` needs. Go's cache makes a second build short.
+    /// Builds `compat-tests/go`, which the gate does not need. Go's cache makes a second build short.
     pub(crate) fn install_franz_go(&self) -> Outcome {
         let mut install = self.go_install(&self.dir.join("franz-go"))?;
-        download(install.arg(".").current_dir(workspace().join("compat-tests/go")))
+        download(install.arg("./...").current_dir(workspace().join("compat-tests/go")))
     }
 
     /// The command that builds a Go program into `bin`. The caller adds the module.

@@ -25,7 +25,7 @@ pub(super) const TICK: Duration = Duration::from_millis(200);
 pub(super) type Data = BTreeMap<String, Vec<u8>>;
 
 /// Sends one request, and returns the status and the body. HTTP/1.0 has no chunks.
-pub(super) fn http(address: &str, method: &str, path: &str, body: &str, timeout: Duration) -> Outcome<(u16, String)> {
+pub(crate) fn http(address: &str, method: &str, path: &str, body: &str, timeout: Duration) -> Outcome<(u16, String)> {
     let mut stream = TcpStream::connect_timeout(&address.parse()?, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     let kind = if method == "PATCH" { "merge-patch+json" } else { "json" };

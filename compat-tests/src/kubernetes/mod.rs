@@ -6,7 +6,7 @@
 //! Each case is a process with its own network, mounts and process ids, and with no inherited variable but `PATH`. All its
 //! files but the logs are in memory. So nothing remains, however it ends.
 
-mod api;
+pub(crate) mod api;
 mod cases;
 mod container;
 mod control_plane;

@@ -8,10 +8,10 @@ mod cut_over;
 mod failures;
 mod features;
 mod groups;
-mod pair;
-mod program;
+pub(crate) mod pair;
+pub(crate) mod program;
 mod security;
-mod topics;
+pub(crate) mod topics;
 
 use clap::Args;
 

@@ -25,9 +25,9 @@ pub(super) const MIRROR: &str = "old";
 const TARGET_ID: &str = "bWlsZW5hLXRhcmdldC0wMQ";
 
 /// Dropping it kills both clusters.
-pub(super) struct Pair {
-    pub(super) source: Site,
-    pub(super) target: Site,
+pub(crate) struct Pair {
+    pub(crate) source: Site,
+    pub(crate) target: Site,
     /// The ERROR lines that a Milena of the case may log.
     pub(super) errors: LoggedErrors,
     source_side: Side,
@@ -36,14 +36,14 @@ pub(super) struct Pair {
 
 impl Pair {
     /// Writes the files of both clusters, and starts no broker.
-    pub(super) fn create(tools: &Tools, source_side: Side, source: Layout, target: Layout) -> Outcome<Self> {
+    pub(crate) fn create(tools: &Tools, source_side: Side, source: Layout, target: Layout) -> Outcome<Self> {
         let (source, mut target) = (Site::create(tools, source)?, Site::create(tools, target)?);
         target.cluster_id = TARGET_ID;
         Ok(Self { source, target, errors: LoggedErrors::default(), source_side, dir: tempfile::tempdir()? })
     }
 
     /// Runs a case. A failure shows the mirror and the target's last warnings, and keeps the logs and the data.
-    pub(super) fn attempt(&mut self, name: &str, case: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+    pub(crate) fn attempt(&mut self, name: &str, case: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
         let Err(error) = case(self).and_then(|()| self.check_logs()) else { return Ok(()) };
 
         let described = self.run("--describe").unwrap_or_else(|error| error.to_string());
@@ -80,7 +80,7 @@ impl Pair {
     }
 
     /// Starts both clusters.
-    pub(super) fn boot(&mut self) -> Outcome {
+    pub(crate) fn boot(&mut self) -> Outcome {
         self.target.launch(Side::Milena, &self.target.all())?;
         if self.source_side == Side::Kafka {
             self.source.format()?;
@@ -116,7 +116,7 @@ impl Pair {
     }
 
     /// Creates the mirror, and starts all topics.
-    pub(super) fn follow(&self) -> Outcome {
+    pub(crate) fn follow(&self) -> Outcome {
         self.run(&format!("--create {}", self.config(&self.source.bootstrap(), "")?))?;
         self.run("--start --topics .*").map(drop)
     }
@@ -173,13 +173,13 @@ impl Pair {
     }
 
     /// The same, and then the batches must be equal.
-    pub(super) fn until_equal(&self, topic: &str) -> Outcome {
+    pub(crate) fn until_equal(&self, topic: &str) -> Outcome {
         self.until_caught_up(topic)?;
         topics::require_logs(&self.target, topic, &topics::logs(&self.source, topic)?)
     }
 
     /// Runs `--stop`, which may end only when all topics are stopped.
-    pub(super) fn cut_over(&self) -> Outcome {
+    pub(crate) fn cut_over(&self) -> Outcome {
         self.run("--stop")?;
         let left = self.describe()?.topics.into_iter().find(|topic| topic.state != State::Stopped);
         require(left.is_none(), &format!("--stop has stopped all topics, but not {left:?}"))

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_mins(5);
 const SHOWN_MAX: usize = 30;
 
 /// A running program. Dropping it kills it.
-pub(super) struct Running {
+pub(crate) struct Running {
     command: String,
     child: Child,
     stdout: NamedTempFile,
@@ -26,7 +26,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) fn start(command: &mut Command) -> Outcome<Self> {
+    pub(crate) fn start(command: &mut Command) -> Outcome<Self> {
         let (stdout, stderr) = (NamedTempFile::new()?, NamedTempFile::new()?);
         command.stdin(Stdio::null()).stdout(stdout.reopen()?).stderr(stderr.reopen()?);
         let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
@@ -34,24 +34,25 @@ impl Running {
     }
 
     /// Starts `milena` with these words, for the cluster at this address.
-    pub(super) fn milena(tools: &Tools, bootstrap: &str, words: &str) -> Outcome<Self> {
+    pub(crate) fn milena(tools: &Tools, bootstrap: &str, words: &str) -> Outcome<Self> {
         Self::start(Command::new(&tools.milena).args(words.split(' ')).args(["--bootstrap-server", bootstrap]))
     }
 
     /// Waits for the exit code 0, and returns the standard output.
-    pub(super) fn succeeds(self) -> Outcome<String> {
+    pub(crate) fn succeeds(self) -> Outcome<String> {
         self.ends_with(0).map(|(stdout, _)| stdout)
     }
 
     /// Waits for the exit code 1. The program must print these words.
-    pub(super) fn refuses(self, words: &str) -> Outcome {
+    pub(crate) fn refuses(self, words: &str) -> Outcome {
         let command = self.command.clone();
         let (stdout, stderr) = self.ends_with(1)?;
         let said = stdout + &stderr;
         require(said.contains(words), &format!("{command} prints \"{words}\", not:\n{}", last_lines(said.lines())))
     }
 
-    fn ends_with(mut self, code: i32) -> Outcome<(String, String)> {
+    /// Waits for this exit code, and returns the standard output and the standard error.
+    pub(crate) fn ends_with(mut self, code: i32) -> Outcome<(String, String)> {
         let ended = until_within(PATIENCE, "its end", || Ok(self.child.try_wait()?.ok_or("it still runs")?));
         let (stdout, stderr) = (fs::read_to_string(&self.stdout)?, fs::read_to_string(&self.stderr)?);
         require_no_secret(&self.command, &stdout)?;
@@ -76,7 +77,7 @@ impl Drop for Running {
 }
 
 /// Runs one of Milena's tools against a cluster, and returns its output.
-pub(super) fn tool(site: &Site, words: &str) -> Outcome<String> {
+pub(crate) fn tool(site: &Site, words: &str) -> Outcome<String> {
     Running::milena(&site.tools, &site.bootstrap(), words)?.succeeds()
 }
 
@@ -88,7 +89,7 @@ pub(super) fn require_no_secret(origin: &str, text: &str) -> Outcome {
     }
 }
 
-pub(super) fn last_lines<'a>(lines: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn last_lines<'a>(lines: impl Iterator<Item = &'a str>) -> String {
     let lines: Vec<_> = lines.collect();
     lines[lines.len().saturating_sub(SHOWN_MAX)..].join("\n")
 }

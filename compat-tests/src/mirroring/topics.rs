@@ -73,7 +73,7 @@ where
 }
 
 /// The answer has exactly this topic, with its partitions in order.
-pub(super) fn describe(site: &Site, topic: &str) -> Outcome<MetadataResponse> {
+pub(crate) fn describe(site: &Site, topic: &str) -> Outcome<MetadataResponse> {
     let mut cluster = call(&mut connect(site)?, 10, &metadata(&[topic]))?;
     let row = cluster.topics.first_mut().ok_or("Metadata has no topic")?;
     require(!row.partitions.is_empty(), &format!("the topic {topic}, not the error {}", row.error_code))?;
@@ -98,7 +98,7 @@ fn to_leader(site: &Site, topic: &str, partition: i32) -> Outcome<Connection> {
 }
 
 /// Creates a topic with the cluster's replication factor, and waits until its leaders serve it.
-pub(super) fn create(site: &Site, topic: &str, partitions: i32, configs: &[(&str, &str)]) -> Outcome {
+pub(crate) fn create(site: &Site, topic: &str, partitions: i32, configs: &[(&str, &str)]) -> Outcome {
     create_all(site, &[topic.to_owned()], partitions, configs)?;
     offsets(site, topic).map(drop)
 }
@@ -139,7 +139,7 @@ pub(super) fn append_large(site: &Site, topic: &str, count: usize) -> Outcome {
 }
 
 /// Returns the offset that the leader names.
-pub(super) fn append_batch(site: &Site, topic: &str, partition: i32, batch: &Batch) -> Outcome<i64> {
+pub(crate) fn append_batch(site: &Site, topic: &str, partition: i32, batch: &Batch) -> Outcome<i64> {
     until(&format!("{topic}-{partition} takes a batch"), || match write(site, topic, partition, batch)? {
         (0, offset) => Ok(offset),
         (code, _) => Err(format!("error {code}").into()),
@@ -168,7 +168,7 @@ pub(super) fn delete_below(site: &Site, topic: &str, offset: i64) -> Outcome {
 }
 
 /// The log start and the high watermark of each partition.
-pub(super) fn offsets(site: &Site, topic: &str) -> Outcome<Vec<Range<i64>>> {
+pub(crate) fn offsets(site: &Site, topic: &str) -> Outcome<Vec<Range<i64>>> {
     ask_leaders(site, topic, offsets_of)
 }
 
@@ -248,7 +248,7 @@ pub(super) fn batch_length(bytes: &[u8]) -> Option<usize> {
 }
 
 /// The keys and values that a consumer with `read_committed` gets from partition 0.
-pub(super) fn committed_records(site: &Site, topic: &str) -> Outcome<Vec<(String, String)>> {
+pub(crate) fn committed_records(site: &Site, topic: &str) -> Outcome<Vec<(String, String)>> {
     let consumer: BaseConsumer = client(&site.bootstrap())
         .set("group.id", "never-joined")
         .set("enable.auto.commit", "false")

@@ -97,8 +97,12 @@ async fn import(target: &Registry, old: &Contents, new: &mut Contents, shell: &m
 async fn send(target: &Registry, steps: &[Step], shell: &mut Shell) -> Result<(), End> {
     for (done, Step { method, path, body }) in (0..).zip(steps) {
         shell.progress(done, steps.len() as u64, "changes");
-        let answer = target.call(method, path, body.as_ref()).await;
-        answer.map_err(|error| unfinished(&format!("{method} {path}: {error}")))?;
+        // A request that was sent twice may find nothing left to delete.
+        if let Err(error) = target.call(method, path, body.as_ref()).await
+            && !(*method == "DELETE" && error.status == Some(404))
+        {
+            return Err(unfinished(&format!("{method} {path}: {error}")));
+        }
     }
     Ok(())
 }
