@@ -299,8 +299,71 @@ impl Parser<'_> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
+
+    /// SplitMix64.
+    pub(crate) struct Random(u64);
+
+    impl Random {
+        /// Prints its seed. `MILENA_SEED` sets another one.
+        pub(crate) fn seeded() -> Self {
+            let seed = std::env::var("MILENA_SEED").map_or(1, |seed| seed.parse().unwrap());
+            println!("MILENA_SEED={seed}");
+            Self(seed)
+        }
+
+        pub(crate) fn below(&mut self, bound: usize) -> usize {
+            self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+            let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+            (mixed ^ (mixed >> 31)) as usize % bound
+        }
+
+        pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+            choices[self.below(choices.len())]
+        }
+
+        /// Replaces up to two bytes with one byte, or with none.
+        pub(crate) fn damaged(&mut self, bytes: &[u8]) -> Vec<u8> {
+            let start = self.below(bytes.len());
+            let end = bytes.len().min(start + self.below(3));
+            let new = [self.pick(b"\"\\{}[],:-0.eu#~%/ \xc3")];
+            [&bytes[..start], &new[..self.below(2)], &bytes[end..]].concat()
+        }
+
+        fn text(&mut self) -> String {
+            (0..self.below(4)).map(|_| self.pick(&['a', '"', '\\', '/', '\0', '\n', '\u{1f}', 'é', '😀'])).collect()
+        }
+
+        fn value(&mut self, depth: usize) -> Json {
+            let count = self.below(4);
+            match self.below(if depth == 0 { 4 } else { 8 }) {
+                0 => Json::Null,
+                1 => Json::Bool(count < 2),
+                2 => Json::Number(self.pick(&["0", "-0.10", "1E+400", "18446744073709551616", "2.5e-3"]).to_owned()),
+                3 => Json::String(self.text()),
+                4 | 5 => Json::Array((0..count).map(|_| self.value(depth - 1)).collect()),
+                _ => Json::Object(
+                    (0..count).map(|key| (format!("{}{key}", self.text()), self.value(depth - 1))).collect(),
+                ),
+            }
+        }
+    }
+
+    #[test]
+    fn printed_values_parse_back_and_damaged_ones_cause_no_panic() {
+        let mut random = Random::seeded();
+        for _ in 0..2_000 {
+            let value = random.value(3);
+            for text in [value.to_string(), format!("{value:#}")] {
+                assert_eq!(Json::parse(&text).as_ref(), Ok(&value), "{text}");
+                if let Ok(other) = Json::from_bytes(&random.damaged(text.as_bytes())) {
+                    assert_eq!(Json::parse(&other.to_string()), Ok(other));
+                }
+            }
+        }
+    }
 
     #[test]
     fn order_and_numbers_stay_as_they_are_written() {
