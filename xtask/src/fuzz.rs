@@ -17,12 +17,14 @@ const SECONDS_PER_INPUT: u32 = 5;
 const INPUT_BYTES_MAX: u32 = 16 * 1024;
 
 /// A target, and the features that it needs.
-const TARGETS: [(&str, &[&str]); 7] = [
+const TARGETS: [(&str, &[&str]); 9] = [
     ("frame_dispatch", &["--features", "broker"]),
     ("segment_recovery", &[]),
     ("request_decode", &[]),
     ("record_batch", &[]),
     ("avro", &[]),
+    ("json", &[]),
+    ("json_schema", &[]),
     ("decompress", &[]),
     ("metadata_log", &[]),
 ];
