@@ -17,7 +17,7 @@ const SECONDS_PER_INPUT: u32 = 5;
 const INPUT_BYTES_MAX: u32 = 16 * 1024;
 
 /// A target, and the features that it needs.
-const TARGETS: [(&str, &[&str]); 9] = [
+const TARGETS: [(&str, &[&str]); 10] = [
     ("frame_dispatch", &["--features", "broker"]),
     ("segment_recovery", &[]),
     ("request_decode", &[]),
@@ -25,6 +25,7 @@ const TARGETS: [(&str, &[&str]); 9] = [
     ("avro", &[]),
     ("json", &[]),
     ("json_schema", &[]),
+    ("protobuf", &[]),
     ("decompress", &[]),
     ("metadata_log", &[]),
 ];

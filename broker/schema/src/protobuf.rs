@@ -1,0 +1,91 @@
+//! Protocol Buffers: proto2 and proto3, without groups.
+//!
+//! `parser` reads a text and `descriptor` a FileDescriptorProto. Both give a `tree::File`, and `link` removes what differs between
+//! them: the spelling of type names, options and defaults. Everything else works on the linked file.
+
+mod binary;
+mod built_in;
+mod check;
+mod compatibility;
+mod decode;
+mod descriptor;
+mod encode;
+mod lexer;
+mod link;
+mod options;
+mod parser;
+mod printer;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod unit;
+mod well_known;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+pub(crate) use decode::by_numbers;
+
+use crate::{Error, Incompatibility, Json, Origin, Parsed, Reference, TEXT_BYTES_MAX};
+use unit::Unit;
+
+/// One `.proto` file with its imports.
+#[derive(Debug)]
+pub(crate) struct Schema(Arc<Unit>);
+
+impl Schema {
+    pub(crate) fn parse(text: &str, references: &[Reference], origin: Origin) -> Result<Self, Error> {
+        if text.trim().is_empty() {
+            return Err(Error("the schema is empty".to_owned()));
+        }
+        // Every statement has a character that base64 lacks.
+        let file = match binary::from_base64(text.trim()) {
+            Some(bytes) => descriptor::read(&bytes)
+                .map_err(|error| Error(format!("the schema is neither text nor a valid descriptor: {error}")))?,
+            None => parser::parse(text)?,
+        };
+
+        let references: BTreeMap<&str, &Parsed> = references.iter().map(|one| (&*one.name, &one.schema.0)).collect();
+        let imports = file.imports.iter().map(|import| match (references.get(&*import.path), &import.path) {
+            (Some(Parsed::Protobuf(schema)), _) => Ok(Arc::clone(&schema.0)),
+            (Some(_), path) => Err(Error(format!("the reference \"{path}\" is not a Protobuf schema"))),
+            (None, path) => built_in::file(path)
+                .map(Arc::clone)
+                .ok_or_else(|| Error(format!("the import \"{path}\" is unknown: add a reference with this name"))),
+        });
+        let imports = imports.collect::<Result<_, _>>()?;
+        let schema = Self(Arc::new(link::link(file, imports)?));
+
+        if origin == Origin::New {
+            check::check(&schema.0.file)?;
+            // The registry must be able to parse what it stores.
+            if [false, true].into_iter().any(|normalize| schema.text(normalize).len() > TEXT_BYTES_MAX) {
+                return Err(Error(format!("the printed schema has more than {TEXT_BYTES_MAX} bytes")));
+            }
+        }
+        Ok(schema)
+    }
+
+    pub(crate) fn text(&self, normalize: bool) -> String {
+        printer::print(&self.0.file, normalize)
+    }
+
+    pub(crate) fn serialized(&self) -> String {
+        STANDARD.encode(descriptor::write(&self.0.file))
+    }
+
+    pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<Incompatibility> {
+        compatibility::problems(&self.0, &writer.0)
+    }
+
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<Json, Error> {
+        decode::decode(&self.0, payload)
+    }
+
+    pub(crate) fn encode(&self, value: &Json, message: Option<&str>) -> Result<Vec<u8>, Error> {
+        encode::encode(&self.0, value, message)
+    }
+}

@@ -1,0 +1,36 @@
+//! The files that clients import without registering them. Each is parsed at its first use.
+//!
+//! `built_in.txt` has their declarations, each file behind a line `# PATH`. They have no options, and lack what only editions
+//! use. `MessageOptions` also lacks `map_entry`, which is part of the tree instead.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, OnceLock};
+
+use super::unit::Unit;
+use super::{link, parser};
+
+type Files = BTreeMap<&'static str, (&'static str, OnceLock<Arc<Unit>>)>;
+
+static FILES: LazyLock<Files> = LazyLock::new(|| {
+    let files = include_str!("built_in.txt").split("# ").filter_map(|section| section.split_once('\n'));
+    files.map(|(path, text)| (path, (text, OnceLock::new()))).collect()
+});
+
+pub(super) fn file(path: &str) -> Option<&'static Arc<Unit>> {
+    let (text, unit) = FILES.get(path)?;
+    Some(unit.get_or_init(|| {
+        let parsed = parser::parse(text).expect("a test parses every built-in file");
+        let imports = parsed.imports.iter().filter_map(|import| file(&import.path)).cloned().collect();
+        Arc::new(link::link(parsed, imports).expect("a test links every built-in file"))
+    }))
+}
+
+#[test]
+fn every_built_in_file_is_valid() {
+    assert_eq!(FILES.len(), 32);
+    for path in FILES.keys() {
+        let unit = file(path).unwrap();
+        assert!(unit.file.imports.iter().all(|import| FILES.contains_key(&*import.path)), "{path}");
+        assert_eq!(super::check::check(&unit.file), Ok(()), "{path}");
+    }
+}

@@ -1,0 +1,176 @@
+//! Whether a reader's schema reads all data of a writer's. Messages match by name, and fields by number.
+//!
+//! Fields may be added, removed and renamed, and enums may change in any way. Imported messages count where a field uses them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ptr;
+
+use super::binary::Kind;
+use super::tree::{Field, Label, Message, join};
+use super::unit::{Budget, Member, Type, Unit, VALUE_COST};
+use crate::Incompatibility;
+
+/// Maximum number of problems in one answer.
+const PROBLEMS_MAX: usize = 100;
+
+pub(super) fn problems(reader: &Unit, writer: &Unit) -> Vec<Incompatibility> {
+    let (ours, theirs) = (reader.file.package(), writer.file.package());
+    if ours != theirs {
+        let message = format!(
+            "the reader has the package \"{ours}\", and the writer \"{theirs}\": keep the package, or use a new subject"
+        );
+        return vec![Incompatibility { rule: "PACKAGE_CHANGED", path: String::new(), message }];
+    }
+
+    let mut comparison = Comparison { package: ours, pending: Vec::new(), seen: BTreeSet::new(), problems: Vec::new() };
+    for message in writer.file.messages.iter().skip(1).filter(|message| !message.is_map_entry) {
+        match reader.message_named(&message.full_name) {
+            Some(ours) => comparison.add(ours, Type { unit: writer, message }),
+            None => comparison.report("MESSAGE_REMOVED", &message.full_name, "", |path| {
+                format!("the writer has the message {path}, and the reader lacks it: keep the message, even if no field uses it")
+            }),
+        }
+    }
+
+    let (budget, mut next) = (Budget::new(), 0);
+    while let Some(&(ours, theirs)) = comparison.pending.get(next) {
+        let cost = |message: &Message| -> usize {
+            message.fields.iter().map(|field| VALUE_COST + field.options.list.len()).sum()
+        };
+        if budget.spend(cost(ours.message) + cost(theirs.message)).is_err() {
+            let message = "the schemas are too large to compare: split them".to_owned();
+            comparison.problems.push(Incompatibility { rule: "TOO_COMPLEX", path: String::new(), message });
+            break;
+        }
+        comparison.fields(ours, theirs);
+        comparison.oneofs(ours.message, theirs.message);
+        next += 1;
+    }
+    comparison.problems
+}
+
+/// In a pair, the reader comes first.
+struct Comparison<'a> {
+    package: &'a str,
+    pending: Vec<(Type<'a>, Type<'a>)>,
+    seen: BTreeSet<(*const Message, *const Message)>,
+    problems: Vec<Incompatibility>,
+}
+
+impl<'a> Comparison<'a> {
+    fn add(&mut self, ours: Type<'a>, theirs: Type<'a>) {
+        if !ptr::eq(ours.message, theirs.message) && self.seen.insert((ours.message, theirs.message)) {
+            self.pending.push((ours, theirs));
+        }
+    }
+
+    fn report(&mut self, rule: &'static str, scope: &str, name: &str, message: impl FnOnce(&str) -> String) {
+        if self.problems.len() < PROBLEMS_MAX {
+            let scope = scope.strip_prefix(self.package).and_then(|rest| rest.strip_prefix('.')).unwrap_or(scope);
+            let path = if name.is_empty() { scope.to_owned() } else { join(scope, name) };
+            self.problems.push(Incompatibility { rule, message: message(&path), path });
+        }
+    }
+
+    fn fields(&mut self, reader: Type<'a>, writer: Type<'a>) {
+        let scope = &reader.message.full_name;
+        let mut pairs: BTreeMap<i32, [Option<Member<'a>>; 2]> = BTreeMap::new();
+        for (side, of) in [reader, writer].into_iter().enumerate() {
+            for member in of.members() {
+                pairs.entry(member.field.number).or_default()[side] = Some(member);
+            }
+        }
+        for (number, pair) in pairs {
+            match pair.map(|member| member.filter(|member| member.field.label == Label::Required)) {
+                [Some(ours), None] => self.report("REQUIRED_FIELD_ADDED", scope, ours.name, |path| {
+                    format!("the reader requires {path} (number {number}), and the writer may leave it out: give both the same label, and make a new field optional")
+                }),
+                [None, Some(theirs)] => self.report("REQUIRED_FIELD_REMOVED", scope, theirs.name, |path| {
+                    format!("the writer requires {path} (number {number}), and the reader does not: give both the same label, and never remove a required field")
+                }),
+                _ => {}
+            }
+            if let [Some(ours), Some(theirs)] = pair {
+                self.types(scope, ours, theirs);
+            }
+        }
+    }
+
+    fn types(&mut self, scope: &str, ours: Member<'a>, theirs: Member<'a>) {
+        let rule = match (ours.message(), theirs.message()) {
+            (Some(one), Some(other)) => {
+                // The name of an entry follows that of its field.
+                let is_map = one.message.is_map_entry || other.message.is_map_entry;
+                if is_map || one.message.full_name == other.message.full_name {
+                    return self.add(one, other);
+                }
+                "FIELD_NAMED_TYPE_CHANGED"
+            }
+            (None, None) if wire_group(ours.field.kind) != wire_group(theirs.field.kind) => "FIELD_SCALAR_KIND_CHANGED",
+            // A single field skips a packed list.
+            (None, None) if theirs.is_packed() && !ours.field.is_repeated() => "FIELD_NUMERIC_LABEL_CHANGED",
+            (None, None) => return,
+            _ => "FIELD_KIND_CHANGED",
+        };
+        self.report(rule, scope, ours.name, |path| {
+            let (number, ours, theirs) = (ours.field.number, type_of(ours.field), type_of(theirs.field));
+            format!("{path} (number {number}) is {ours} in the reader, and {theirs} in the writer: keep the type, or add a field with a new number")
+        });
+    }
+
+    fn oneofs(&mut self, reader: &Message, writer: &Message) {
+        let scope = &reader.full_name;
+        let ours: BTreeMap<i32, Option<usize>> =
+            reader.fields.iter().map(|field| (field.number, field.oneof)).collect();
+        let our_oneof = |field: &Field| ours.get(&field.number).copied().flatten();
+
+        // A oneof of the writer lives on where one of its fields is, or else under its name. It may also vanish as a whole.
+        let by_name: BTreeMap<&str, usize> = (reader.fields.iter().filter_map(|field| field.oneof))
+            .map(|index| (&*reader.oneofs[index].name, index))
+            .collect();
+        for fields in writer.fields.chunk_by(|one, other| one.oneof == other.oneof) {
+            let Some(name) = fields[0].oneof.map(|index| &*writer.oneofs[index].name) else { continue };
+            let Some(successor) = fields.iter().find_map(our_oneof).or(by_name.get(name).copied()) else { continue };
+            for field in fields.iter().filter(|field| our_oneof(field) != Some(successor)) {
+                self.report("ONEOF_FIELD_REMOVED", scope, &field.name, |path| {
+                    format!("the writer has {path} in the oneof {name}, and the reader does not: keep the field there, and mark it as deprecated")
+                });
+            }
+        }
+
+        // The reader keeps only one field of a oneof, so the writer must not be able to set two.
+        let mut first: BTreeMap<usize, &Field> = BTreeMap::new();
+        for field in writer.fields.iter().rev() {
+            let Some(index) = our_oneof(field) else { continue };
+            let other = *first.entry(index).or_insert(field);
+            if !ptr::eq(other, field) && (field.oneof.is_none() || field.oneof != other.oneof) {
+                let rule = if other.oneof.is_some() {
+                    "FIELD_MOVED_TO_EXISTING_ONEOF"
+                } else {
+                    "MULTIPLE_FIELDS_MOVED_TO_ONEOF"
+                };
+                self.report(rule, scope, &field.name, |path| {
+                    let (other, oneof) = (&other.name, &reader.oneofs[index].name);
+                    format!("the writer can set both {path} and {other}, and the reader's oneof {oneof} keeps only one: leave the field where it is, and add one with a new number")
+                });
+            }
+        }
+    }
+}
+
+/// The types of a group read each other's data.
+fn wire_group(kind: Kind) -> Kind {
+    match kind {
+        Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum => Kind::Int32,
+        Kind::Sint64 => Kind::Sint32,
+        Kind::Sfixed32 => Kind::Fixed32,
+        Kind::Sfixed64 => Kind::Fixed64,
+        Kind::Bytes => Kind::String,
+        _ => kind,
+    }
+}
+
+fn type_of(field: &Field) -> String {
+    let name = field.kind.name().unwrap_or(&field.type_name.full);
+    if field.is_repeated() { format!("repeated {name}") } else { name.to_owned() }
+}
