@@ -17,7 +17,15 @@ use crate::{Error, Json, json};
 /// Maximum depth of messages. Each takes up to two levels of JSON, and a caller may put some around them.
 pub(super) const DEPTH_MAX: usize = json::DEPTH_MAX / 2 - 4;
 
-pub(super) fn decode(unit: &Unit, mut payload: &[u8]) -> Result<Json, Error> {
+pub(super) fn decode(unit: &Unit, payload: &[u8]) -> Result<Json, Error> {
+    // `@kafkajs/confluent-schema-registry` 4 writes no indexes, so its records begin with a tag.
+    indexed(unit, payload).or_else(|error| match payload.first() {
+        Some(8..) => indexed(unit, &[&[0], payload].concat()).map_err(|_| error),
+        _ => Err(error),
+    })
+}
+
+fn indexed(unit: &Unit, mut payload: &[u8]) -> Result<Json, Error> {
     let indexes = indexes(&mut payload).ok_or_else(|| Error("the record has invalid message indexes".to_owned()))?;
     // A serializer that has only the text may not count the entries of maps.
     let select = |counts_entries: bool| {

@@ -231,6 +231,7 @@ fn decoding_follows_the_rules_of_the_wire_format() {
     for position in [0, 2] {
         assert_eq!(decode(&[4, 0, position, 8, 1]).unwrap(), r#"{"p":1,"q":""}"#);
     }
+    assert_eq!(decode(b"\x08\x05").unwrap(), r#"{"n":[5],"m":{}}"#, "a record without indexes");
     refused(decode(b""), "invalid message indexes");
     refused(decode(b"\x02\x02"), "no message with the indexes [1]");
     refused(decode(b"\0\x12\x05"), "ends inside");
