@@ -142,6 +142,7 @@ impl Contract {
                 out.extend(parts.iter().filter_map(|part| rule.get(part)).map(flattened));
                 out.extend((rule.get("disabled") == Some(&"true".into())).then_some('\u{1}'));
             }
+            out.extend(canonical.rule_set.as_ref().and_then(|rule_set| rule_set.get("enableAt")).map(flattened));
         }
         out
     }

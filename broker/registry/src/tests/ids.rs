@@ -1,0 +1,139 @@
+//! One id never names two schemas, and compaction changes no answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_schema::Json;
+use proptest::prelude::*;
+
+use super::{Registry, avro, body, field, key, old_karapace_key, reference};
+
+const SUBJECTS: [&str; 4] = ["a", "b", "base", ":.eu:a"];
+const TYPES: [&str; 4] = ["int", "long", "float", "bytes"];
+
+/// What to do, a subject, a schema, an id, a version, and random bits.
+type Step = (u8, usize, usize, i32, i32, u64);
+
+fn steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
+    prop::collection::vec((0..12u8, 0..SUBJECTS.len(), 0..=TYPES.len(), 1..7, 1..3, any::<u64>()), 0..count)
+}
+
+#[derive(Default)]
+struct Model {
+    registry: Registry,
+    /// The schemas that an id of a context may name. It is one, once the id has been served.
+    meanings: BTreeMap<(&'static str, i32), BTreeSet<String>>,
+}
+
+impl Model {
+    /// Another registry writes, with two spellings of keys, and gives ids out twice.
+    fn adopt(&mut self, (action, subject, schema, id, version, bits): Step) {
+        let subject = SUBJECTS[subject];
+        let keys = [key(subject, version), old_karapace_key(subject, version)];
+        if action < 7 {
+            let text = Json::from(&*avro("Order", "amount", TYPES[schema % TYPES.len()]));
+            let value = format!(r#"{{"id":{id},"schema":{text},"deleted":{}}}"#, action == 0);
+            self.registry.append(&keys[bits as usize % 2], Some(&value));
+            self.meanings.entry((context(subject), id)).or_default().insert(TYPES[schema % TYPES.len()].to_owned());
+        } else if action < 10 {
+            for key in keys {
+                self.registry.append(&key, None);
+            }
+        } else {
+            let key = format!(r#"{{"keytype":"DELETE_SUBJECT","subject":"{subject}","magic":0}}"#);
+            self.registry.append(&key, Some(r#"{"version":2}"#));
+        }
+    }
+
+    fn step(&mut self, (action, subject, schema, id, version, mut bits): Step) {
+        let subject = SUBJECTS[subject];
+        let path = format!("/subjects/{subject}");
+        let offer = |members: &str| match TYPES.get(schema) {
+            Some(name) if bits % 2 == 0 => body(&avro("Order", "amount", name), members),
+            Some(name) => body(&avro("Order", "amount", name).replace(',', " , "), members),
+            None => body(&avro("Invoice", "order", "Order"), &(reference("Order", "base", 1) + members)),
+        };
+        match action {
+            0..3 => self.register(subject, schema, &offer("")),
+            3..5 => {
+                self.registry.call(&format!("PUT /mode/{subject}?force=true"), r#"{"mode":"IMPORT"}"#);
+                self.register(subject, schema, &offer(&format!(r#","id":{id},"version":{version}"#)));
+                self.registry.call(&format!("DELETE /mode/{subject}"), "");
+            }
+            5..10 => {
+                let path = if bits % 2 == 0 { path } else { format!("{path}/versions/{version}") };
+                self.registry.call(&format!("DELETE {path}"), "");
+                if action > 5 {
+                    self.registry.call(&format!("DELETE {path}?permanent=true"), "");
+                }
+            }
+            _ => {
+                let before = self.answers();
+                self.registry.compact(|| {
+                    bits = bits.rotate_left(1);
+                    action == 10 || bits % 2 == 0
+                });
+                assert_eq!(self.answers(), before);
+            }
+        }
+    }
+
+    fn register(&mut self, subject: &str, schema: usize, body: &str) {
+        let response = self.registry.call(&format!("POST /subjects/{subject}/versions"), body);
+        if response.status == 200 {
+            let meaning = self.meaning(context(subject), field(&response, "id").parse().unwrap()).unwrap();
+            assert!(meaning.starts_with(TYPES.get(schema).unwrap_or(&"Order")), "{meaning} for {body}");
+        }
+    }
+
+    /// The type of the field, followed by the meaning of the reference.
+    fn meaning(&mut self, context: &str, id: i32) -> Option<String> {
+        let response = self.registry.call(&format!("GET /schemas/ids/{id}/schema?subject={context}"), "");
+        let schema = Json::parse(&response.body).unwrap();
+        let name = schema.get("fields")?.as_array()?[0].get("type")?.as_str()?;
+        if name != "Order" {
+            return Some(name.to_owned());
+        }
+        let base = self.registry.call(&format!("GET /subjects/{context}base/versions/1/schema?deleted=true"), "");
+        Some(format!("{name} {}", TYPES.iter().find(|name| base.body.contains(*name)).unwrap()))
+    }
+
+    fn check_meanings(&mut self) {
+        let ids: BTreeSet<_> =
+            self.registry.image.all().map(|version| (context(version.subject()), version.id)).collect();
+        for (context, id) in ids {
+            let meaning = self.meaning(context, id).unwrap();
+            let earlier = self.meanings.insert((context, id), [meaning.clone()].into());
+            assert!(earlier.is_none_or(|earlier| earlier.contains(&meaning)), "{:#?}", self.registry.lines());
+        }
+    }
+
+    fn answers(&mut self) -> [String; 2] {
+        ["/schemas?deleted=true", "/contexts"].map(|path| self.registry.call(&format!("GET {path}"), "").body)
+    }
+}
+
+fn context(subject: &str) -> &'static str {
+    if subject.starts_with(':') { ":.eu:" } else { "" }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn one_id_never_names_two_schemas(adopted in steps(12), is_cleared: bool, steps in steps(40)) {
+        let mut model = Model::default();
+        for step in adopted {
+            model.adopt(step);
+        }
+        if is_cleared {
+            model.registry.append(r#"{"keytype":"CLEAR_SUBJECT","subject":null,"magic":0}"#, Some("{}"));
+        }
+        // The first write also reserves the ids that the other registry has deleted.
+        model.registry.call("PUT /config/:.__GLOBAL:", r#"{"compatibility":"NONE"}"#);
+        model.check_meanings();
+        for step in steps {
+            model.step(step);
+            model.check_meanings();
+        }
+    }
+}
