@@ -61,6 +61,7 @@ fn history() -> Vec<(String, Value)> {
         version(":.team:orders-value", 1, 10, "OtherContext"),
         record(r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, json!({"compatibilityLevel": "FULL"})),
         record(r#"{"subject":"orders-value","magic":0,"keytype":"CONFIG"}"#, json!({"compatibilityLevel": "NONE"})),
+        record(r#"{"keytype":"CONFIG","subject":":.__GLOBAL:","magic":0}"#, json!({"compatibilityLevel": "FORWARD"})),
         record(r#"{"keytype":"MODE","subject":"proto","magic":0}"#, json!({"mode": "READONLY"})),
         record(r#"{"keytype":"OF_A_LATER_RELEASE","magic":0}"#, json!({})),
     ]
@@ -74,6 +75,7 @@ fn require_history(registry: &Registry) -> Outcome {
     registry.require("/config", &json!({"compatibilityLevel": "FULL"}))?;
     registry.require("/config/orders-value", &json!({"compatibilityLevel": "NONE"}))?;
     registry.require("/mode", &json!({"mode": "READWRITE"}))?;
+    registry.require("/config/:.team:?defaultToGlobal=true", &json!({"compatibilityLevel": "FORWARD"}))?;
     registry.require("/mode/proto", &json!({"mode": "READONLY"}))?;
     registry.require("/subjects?subjectPrefix=hidden", &json!([]))?;
     registry.require("/subjects?subjectPrefix=erased&deleted=true", &json!([]))?;
@@ -134,6 +136,7 @@ fn copy(site: &Site, old: &Registry, new: &Registry) -> Outcome {
     schemas(site, "--copy-from", old, new)?.succeeds()?;
     require_history(new)?;
     schemas(site, "--verify", old, new)?.succeeds()?;
+    schemas(site, "--verify", old, old)?.refuses("the same address")?;
     let output = schemas(site, "--copy-from", old, new)?.succeeds()?;
     require(output.contains("Copied 0 versions"), &format!("a repeated copy has nothing to do:\n{output}"))?;
     require(topics::offsets(site, SCHEMAS)? == offsets, "the copy writes nothing to its source")?;

@@ -99,6 +99,11 @@ impl Registry {
         Self { servers: Arc::clone(&self.servers), login, cache: Arc::default() }
     }
 
+    /// Whether both clients have an address in common.
+    pub fn shares_address(&self, other: &Self) -> bool {
+        self.servers.urls.iter().any(|url| other.servers.urls.contains(url))
+    }
+
     /// Whether every address has TLS or is a loopback address.
     pub fn is_private(&self) -> bool {
         self.servers.urls.iter().all(|url| settings::is_private(url))

@@ -37,6 +37,10 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let action = if options.has("verify") { "verify" } else { "copy-from" };
     let source = registry(&options, action, "source-config", shell)?;
     let target = registry(&options, "url", "command-config", shell)?;
+    // The default of `--url` is also the usual address of the old registry, which always equals itself.
+    if source.shares_address(&target) {
+        return Err(End::failed("Both registries have the same address. Name the new one with --url."));
+    }
 
     let old = Contents::read(&source, &BTreeSet::new(), shell).await.map_err(|error| failure("old", &error))?;
     let mut new = read_new(&target, &old, shell).await?;

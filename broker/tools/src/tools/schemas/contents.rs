@@ -10,6 +10,9 @@ use crate::shell::Shell;
 
 /// The scope of the global config and mode.
 pub(super) const GLOBAL: &str = "";
+/// The scope whose settings all contexts inherit. `/contexts` does not list it.
+const ALL_CONTEXTS: &str = ":.__GLOBAL:";
+const SUBJECT_NOT_FOUND: i64 = 40401;
 pub(super) const REQUESTS_AT_ONCE: usize = 8;
 /// Maximum versions of one registry.
 const VERSIONS_MAX: usize = 1_000_000;
@@ -75,7 +78,7 @@ impl Contents {
                 &mut subjects,
             )
             .await?;
-            contents.scopes.insert(prefix);
+            contents.scopes.extend([prefix, ALL_CONTEXTS.to_owned()]);
         }
 
         let mut places = Vec::new();
@@ -193,7 +196,13 @@ async fn add_subjects(registry: &Registry, path: &str, subjects: &mut BTreeSet<S
 async fn places_of(registry: &Registry, subject: &str) -> Result<Vec<(Place, bool)>, RegistryError> {
     let path = versions_path(subject);
     let live = BTreeSet::from_iter(list(registry, &path, Json::as_number::<i32>).await?);
-    let all = list(registry, &format!("{path}?deleted=true"), Json::as_number::<i32>).await?;
+    let path = format!("{path}?deleted=true");
+    // Another 404 must not hide the subject. A proxy that decodes `%2F` causes one.
+    let all = match registry.call("GET", &path, None).await {
+        Ok(answer) => items(&path, &answer, Json::as_number::<i32>)?,
+        Err(error) if error.error_code == Some(SUBJECT_NOT_FOUND) => Vec::new(),
+        Err(error) => return Err(about(&path, error)),
+    };
     Ok(all.into_iter().map(|number| ((subject.to_owned(), number), !live.contains(&number))).collect())
 }
 
