@@ -68,9 +68,9 @@ pub fn escaped(subject: &str) -> String {
 }
 
 /// The topic whose ACLs apply to a subject: `T` for `T-key` and `T-value`, and otherwise the subject's name.
+/// It keeps the context, as the broker's registry does, so that a right in one context opens no other.
 pub fn topic_of(subject: &str) -> &str {
-    let name = unqualified(subject);
-    name.strip_suffix("-key").or_else(|| name.strip_suffix("-value")).unwrap_or(name)
+    subject.strip_suffix("-key").or_else(|| subject.strip_suffix("-value")).unwrap_or(subject)
 }
 
 /// The subject that a reference names. It lies in the context of the subject that refers to it, unless it has its own.
@@ -188,6 +188,6 @@ mod tests {
     #[test]
     fn a_subject_stays_one_part_of_a_path_and_names_a_topic() {
         assert_eq!(["a.b-c", "a/b?é", ".."].map(escaped), ["a.b-c", "a%2Fb%3F%C3%A9", "%2E%2E"]);
-        assert_eq!(["a-key-value", ":.c:a-key", "a.B"].map(topic_of), ["a-key", "a", "a.B"]);
+        assert_eq!(["a-key-value", ":.c:a-key", "a.B"].map(topic_of), ["a-key", ":.c:a", "a.B"]);
     }
 }
