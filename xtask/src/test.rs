@@ -178,6 +178,8 @@ fn computations(built: &Built) -> Outcome<Vec<Job>> {
         job(BUILD_OF_TESTS, Built::command(&TESTS)),
         job("licences and duplicates of dependencies (cargo deny)", deny),
         job("lints of compat-tests/kafka-tests (javac -Xlint:all -Werror)", java_lints),
+        job("lints of Verdicts.java (javac -Xlint:all -Werror)", Tools::at_default().avro_lints()),
+        job("types of schemas.py (mypy --strict)", Tools::at_default().mypy()),
         job("every difference from Kafka's definitions has a reason (cargo xtask kafka-diff)", kafka_diff),
     ];
     for (name, program, arguments) in SIMULATIONS {

@@ -139,7 +139,7 @@ impl Tools {
             tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
         }
         tools.install_python(&CONFLUENT_KAFKA.replace("==", "-"), CONFLUENT_KAFKA, &[])?;
-        tools.install_python_serializers()?;
+        tools.install_schema_tools()?;
         tools.install_python(&MSK_SIGNER.replace("==", "-"), MSK_SIGNER, &MSK_SIGNER_LIBRARIES)?;
         tools.install_npm("kafkajs", KAFKAJS_VERSION)?;
         tools.install_npm("typescript", TYPESCRIPT_VERSION)?;
@@ -304,16 +304,21 @@ impl Tools {
 
     /// The command that builds a Go program into `bin`. The caller adds the module.
     fn go_install(&self, bin: &Path) -> Outcome<Command> {
-        let go = self.new_enough_go()?;
+        let mut install = self.go()?;
         fs::create_dir_all(bin)?;
-        let mut install = Command::new(&go);
         // The tests give these programs little work, so they need neither optimisation nor debug information.
-        install.args(["install", "-p", "2", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w"]).env("GOGC", "400");
-        install.env("GOBIN", bin).env("GOFLAGS", "").env("GOTOOLCHAIN", "local").env("CGO_ENABLED", "0");
-        if let Some(root) = go.parent().and_then(Path::parent).filter(|_| go.is_absolute()) {
-            install.env("GOROOT", root);
-        }
+        install.args(["install", "-p", "2", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w"]).env("GOBIN", bin);
         Ok(install)
+    }
+
+    fn go(&self) -> Outcome<Command> {
+        let go = self.new_enough_go()?;
+        let mut command = Command::new(&go);
+        command.env("GOGC", "400").env("GOFLAGS", "").env("GOTOOLCHAIN", "local").env("CGO_ENABLED", "0");
+        if let Some(root) = go.parent().and_then(Path::parent).filter(|_| go.is_absolute()) {
+            command.env("GOROOT", root);
+        }
+        Ok(command)
     }
 
     /// The machine's Go if it is new enough for Telegraf, else the toolchain that the Go proxy offers as a module.
