@@ -108,7 +108,6 @@ pub(super) fn run(site: &Site, registry: &Registry, libraries: &[Library]) -> Ou
         }
     }
 
-    written.retain(Written::is_standard);
     read_with_console_consumer(site, registry, &written)
 }
 
