@@ -19,6 +19,8 @@ use crate::message::{Request, Response};
 const BACKLOG: i32 = 128;
 /// Pause after a failed `accept`, for example when no descriptor is left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// The stack of the server's threads. Without optimisation, the deepest schema alone needs the default of 2 MiB.
+const STACK_BYTES: usize = 8 << 20;
 
 /// The address to listen on: `http://HOST:PORT` or `https://HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,10 +112,10 @@ impl Bound {
         let (stop, stopped) = oneshot::channel::<()>();
         let (report, started) = std::sync::mpsc::sync_channel(1);
         let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.enable_all().thread_name(name);
+        builder.enable_all().thread_name(name).thread_stack_size(STACK_BYTES);
 
         // The new thread owns the runtime, because dropping a runtime inside the caller's runtime would panic.
-        let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let thread = thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
             let runtime = match builder.build() {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(report.send(Err(error))),

@@ -68,6 +68,19 @@ fn answers_requests_within_the_limits_and_refuses_others() {
 }
 
 #[test]
+fn a_handler_has_more_than_the_default_stack() {
+    fn used_bytes(levels: usize) -> usize {
+        let frame = [0_u8; 4096];
+        let below = if levels > 1 { used_bytes(levels - 1) } else { 0 };
+        below + std::hint::black_box(&frame).len()
+    }
+    let handler = |_: Request| std::future::ready(Response::text(200, used_bytes(600).to_string()));
+    let bound = Bound::new("127.0.0.1", 0, None).unwrap();
+    let server = bound.serve("test", Limits::default(), move || handler).unwrap();
+    assert!(rest(send(&server, "GET / HTTP/1.0\r\n\r\n")).ends_with("2457600"));
+}
+
+#[test]
 fn closes_connections_that_send_or_read_nothing() {
     let (server, _) = start(Limits { body_bytes: 4, read_time: SHORT, ..Limits::default() });
     for request in ["", "GET / HTTP/1.1\r\n", "POST / HTTP/1.1\r\ncontent-length: 4\r\n\r\nf"] {
