@@ -6,6 +6,7 @@
 mod gate;
 mod logins;
 mod policy;
+mod room;
 mod store;
 
 use std::io;
@@ -26,6 +27,7 @@ use super::keys::{self, choice, invalid, value};
 use gate::Gate;
 use logins::Logins;
 use policy::{Anonymous, Entry};
+use room::Room;
 use store::Store;
 
 /// The key that turns the registry on.
@@ -99,7 +101,7 @@ impl RegistryPort {
         let server = bound.serve("schemas", limits, move || {
             let store = Rc::new(Store::new(Arc::clone(&node), runtime, compatibility, group));
             tokio::task::spawn_local(Rc::clone(&store).follow());
-            let gate = Rc::new(Gate { logins: Logins::new(Arc::clone(&node)), node, entry, store });
+            let gate = Rc::new(Gate { logins: Logins::new(Arc::clone(&node)), node, entry, store, room: Room::new() });
             move |request| Rc::clone(&gate).answer(request)
         })?;
         tracing::info!(target: "milena", "Schema registry: {address}");

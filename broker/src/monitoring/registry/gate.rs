@@ -12,18 +12,26 @@ use milena_server::schemas::Caller;
 
 use super::logins::Logins;
 use super::policy::{self, Entry};
-use super::store::{Call, Store};
+use super::room::Room;
+use super::store::{Call, Store, unavailable};
 
 pub(super) struct Gate {
     pub(super) node: Arc<Node>,
     pub(super) entry: Entry,
     pub(super) logins: Logins,
     pub(super) store: Rc<Store>,
+    pub(super) room: Room,
 }
 
 impl Gate {
     pub(super) async fn answer(self: Rc<Self>, http: milena_http::Request) -> milena_http::Response {
         let (Ok(Response { status, body }) | Err(Response { status, body })) = Box::pin(self.admit(&http)).await;
+        let (status, body) = if let Some(body) = self.room.for_answer(body) {
+            (status, body)
+        } else {
+            let refusal = unavailable("other large answers are still being sent");
+            (refusal.status, refusal.body.into())
+        };
         let response = milena_http::Response::new(status, policy::content_type(&http), body)
             .with_header("x-content-type-options", "nosniff")
             .with_header("cross-origin-resource-policy", "same-origin")
@@ -35,6 +43,8 @@ impl Gate {
         self.entry.check(http)?;
         let caller = Caller { principal: self.log_in(http).await?, host: http.peer.ip() };
 
+        let _room =
+            self.room.for_request(http.body.len()).ok_or_else(|| unavailable("too many large requests wait"))?;
         let method = if http.method == "HEAD" { "GET" } else { http.method.as_str() };
         let target = if http.query.is_empty() { http.path.clone() } else { format!("{}?{}", http.path, http.query) };
         let request = Request::parse(method, &target, &http.body)?;

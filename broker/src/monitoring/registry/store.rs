@@ -43,8 +43,8 @@ const FAILURES_TO_WARN: u32 = 5;
 pub(super) struct Call<'a> {
     pub(super) request: &'a Request,
     pub(super) caller: &'a Caller,
-    /// The method and the target are for the log.
     pub(super) method: &'a str,
+    /// The path and the query, for the log.
     pub(super) target: &'a str,
 }
 
@@ -144,6 +144,10 @@ impl Store {
                 }
                 Ok(Attempt::Unknown(reason)) => {
                     *obstacle = format!("the change may or may not be stored: {reason}");
+                    // A second decision could delete another version, for example the next `latest`.
+                    if call.method == "DELETE" {
+                        return unavailable(obstacle);
+                    }
                     is_in_doubt = true;
                 }
                 Err(failure) if !failure.may_pass => {
@@ -342,6 +346,6 @@ impl State {
     }
 }
 
-fn unavailable(reason: &str) -> Response {
+pub(super) fn unavailable(reason: &str) -> Response {
     Response::error(503, 50002, format!("The schema registry cannot answer now: {reason}."))
 }
