@@ -104,7 +104,8 @@ fn configured(pid: Pid, keys: &[&str], default: &str) -> Option<String> {
     let line = normalized(words(pid, "cmdline").into_iter().map(OsString::from));
     let mut config = Cli::try_parse_from(line).ok()?.server.config;
     config.file = config.file.map(|file| of_process(pid, "cwd").join(file));
-    let set = given(&config.sources(words(pid, "environ").iter().flat_map(|word| property(word)).collect())).ok()?;
+    let (sources, _) = config.sources(words(pid, "environ").iter().flat_map(|word| property(word)).collect());
+    let set = given(&sources).ok()?;
     Some(keys.iter().find_map(|key| set.get(*key)).map_or(default, |value| value.trim()).to_owned())
 }
 

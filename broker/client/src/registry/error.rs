@@ -37,7 +37,7 @@ impl RegistryError {
 
     /// Whether every other request would fail in the same way.
     pub(super) fn is_outage(&self) -> bool {
-        self.status.is_none_or(|status| matches!(status, 300..400 | 401 | 429 | 500..))
+        self.status.is_none_or(|status| matches!(status, 300..=399 | 401 | 429 | 500..))
     }
 }
 
