@@ -18,8 +18,8 @@ pub(crate) const PROGRAMS: [&str; 5] = ["build", "--workspace", PLANTED_BUGS, "-
 pub(crate) const TESTS: [&str; 4] = ["build", "--workspace", PLANTED_BUGS, "--tests"];
 /// The bugs of docs/planted-bugs.md. None acts unless a test names it, so one build serves all tests.
 pub(crate) const PLANTED_BUGS: &str = "--features=milena/planted-bugs,milena-sim-nodes/planted-bugs";
-/// The compatibility runner only.
-pub(crate) const COMPAT: [&str; 4] = ["build", "--workspace", "--bin", "compat"];
+/// The compatibility runner. One small example gives third-party crates the features that they have in [`PROGRAMS`].
+pub(crate) const COMPAT: [&str; 5] = ["build", "--workspace", PLANTED_BUGS, "--bin=compat", "--example=clean"];
 
 /// The variable that makes cargo compile the workspace's crates with `.ci/compiler`.
 pub(crate) fn compiler() -> (&'static str, PathBuf) {

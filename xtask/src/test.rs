@@ -17,6 +17,7 @@ use crate::{
 /// The samples of the tests with real processes: names, and arguments of `compat`. The longest of a list come first.
 /// Their seeds are fixed; `--all` draws new ones.
 const CLUSTERS: [(&str, &str); 14] = [
+    ("three distant nodes", "distant --seconds 10"),
     ("three nodes that break", "cluster-faults --seed 1 --rounds 4 --faults 1"),
     ("compacted and tiered topics on nodes that break", "cluster-faults --tables --tiered --seed 1 --faults 1"),
     ("guides", "guides"),
@@ -30,7 +31,6 @@ const CLUSTERS: [(&str, &str); 14] = [
     ("Streams in a streams group on a node that is killed", "streams-failover"),
     ("share consumers on nodes that are killed", "share-failover"),
     ("the schema registry with a client, and under kills", "schemas"),
-    ("three distant nodes", "distant --seconds 10"),
 ];
 /// Not beside [`CLUSTERS`]: their copies of the mounts would keep a disk that has lost its power.
 const DISKS: [(&str, &str); 5] = [
@@ -204,6 +204,10 @@ pub(crate) fn test_jobs(built: &Built, broker: Option<&Path>, arguments: &[&str]
         let mut command = Command::new(program.path);
         command.args(arguments).current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
         command.envs(seed.map(|seed| ("PROPTEST_RNG_SEED", seed)));
+        // Its tests mostly wait for their nodes. With one thread for each core, it would end long after all others.
+        if program.name == LONG_TESTS[0] {
+            command.arg("--test-threads=4");
+        }
         if let Some(broker) = broker {
             command.arg("--include-ignored").env("MILENA_BIN", broker).env("MILENA_TOOLS", Tools::at_default().dir());
         }
