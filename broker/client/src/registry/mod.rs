@@ -22,7 +22,7 @@ use std::{
 
 use milena_jvm::JvmOptions;
 use milena_net::rest::Rest;
-use milena_schema::{Json, Schema, wire::SchemaId};
+use milena_schema::{Json, Schema};
 use milena_tls::{Configs, Role};
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
@@ -118,12 +118,8 @@ impl Registry {
         self.on_a_thread(move |registry| registry.send(&method, &path, body.as_deref(), ANSWER_BYTES_MAX)).await
     }
 
-    /// Returns the schema of a key or a value, with its references. Schemas are cached, and failures for a short time.
-    pub async fn schema(&self, id: SchemaId, topic: &str, is_key: bool) -> Found {
-        self.look_up(Lookup::new(id, topic, is_key)).await
-    }
-
-    /// Like [`Self::schema`], with a time limit. Exceeding it counts as an outage until the answer arrives.
+    /// Returns a schema with its references. Schemas are cached, and failures for a short time. Exceeding `time`
+    /// counts as an outage until the answer arrives.
     pub async fn schema_within(&self, lookup: &Lookup, time: Duration) -> Found {
         timeout(time, self.look_up(lookup.clone())).await.unwrap_or_else(|_| {
             self.cached(lookup).unwrap_or_else(|| {

@@ -2,12 +2,12 @@
 //!
 //! The consumer blocks while the registry is asked. So no commit or acknowledgement covers a record that is not printed yet.
 
-use std::thread;
+use std::{thread, time::Duration};
 
 use milena_client::{
     properties::Properties,
     records::Record,
-    registry::{Lookup, Registry, URL},
+    registry::{Found, Lookup, Registry, URL},
 };
 use milena_schema::wire::{self, SchemaId};
 
@@ -20,9 +20,14 @@ use crate::{
 /// The classes of Confluent's console consumers, without their packages.
 const FORMATTERS: [&str; 3] = ["AvroMessageFormatter", "ProtobufMessageFormatter", "JsonSchemaMessageFormatter"];
 const CONFLUENT_DESERIALIZERS: &str = "io.confluent.kafka.serializers.";
+/// How long a record waits for its schema. This is enough to skip an address that accepts no connection.
+const WAIT: Duration = Duration::from_secs(10);
+/// How long it waits if the last request got no answer.
+const WAIT_IN_OUTAGE: Duration = Duration::from_secs(1);
 
 pub(super) struct Decoder {
     registry: Registry,
+    wait: Duration,
     decodes_keys: bool,
     decodes_values: bool,
 }
@@ -51,13 +56,14 @@ impl Decoder {
         let prints_values = properties.get("print.value").is_none() || properties.is_true("print.value");
         Ok(Some(Self {
             registry,
+            wait: WAIT,
             decodes_keys: properties.is_true("print.key") && is_unset("key.deserializer"),
             decodes_values: prints_values && is_unset("value.deserializer"),
         }))
     }
 
     /// The texts that replace the key and the value. Bytes that cannot be decoded cause a warning, and are escaped.
-    pub(super) fn texts(&self, origin: Origin<'_>, record: &Record<'_>, shell: &mut Shell) -> [Option<Vec<u8>>; 2] {
+    pub(super) fn texts(&mut self, origin: Origin<'_>, record: &Record<'_>, shell: &mut Shell) -> [Option<Vec<u8>>; 2] {
         let parts = [
             ("key", record.key.filter(|_| self.decodes_keys), wire::KEY_HEADER),
             ("value", record.value.filter(|_| self.decodes_values), wire::VALUE_HEADER),
@@ -76,18 +82,26 @@ impl Decoder {
         })
     }
 
-    fn decode(&self, id: SchemaId, topic: &str, is_key: bool, payload: &[u8]) -> Result<Vec<u8>, String> {
-        // A thread that runs a runtime cannot wait for a future.
-        let fetch = || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let found = runtime.map_err(|error| error.to_string())?.block_on(self.registry.schema(id, topic, is_key));
-            found.map_err(|error| error.to_string())
+    fn decode(&mut self, id: SchemaId, topic: &str, is_key: bool, payload: &[u8]) -> Result<Vec<u8>, String> {
+        let lookup = Lookup::new(id, topic, is_key);
+        let found = match self.registry.cached(&lookup) {
+            Some(found) => found,
+            // A thread that runs a runtime cannot wait for a future.
+            None => thread::scope(|scope| scope.spawn(|| self.fetch(&lookup)).join())
+                .map_err(|_| "the lookup failed".to_owned())??,
         };
-        let schema = match self.registry.cached(&Lookup::new(id, topic, is_key)) {
-            Some(found) => found.map_err(|error| error.to_string())?,
-            None => thread::scope(|scope| scope.spawn(fetch).join()).map_err(|_| "the lookup failed".to_owned())??,
-        };
+        let schema = found.map_err(|error| error.to_string())?;
         Ok(schema.decode(payload).map_err(|error| error.0)?.to_string().into_bytes())
+    }
+
+    /// Asks the registry. A late answer still reaches the cache, and serves later records.
+    fn fetch(&mut self, lookup: &Lookup) -> Result<Found, String> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        let found = runtime.block_on(self.registry.schema_within(lookup, self.wait));
+        runtime.shutdown_background();
+        self.wait = if found.as_ref().is_err_and(|error| error.status.is_none()) { WAIT_IN_OUTAGE } else { WAIT };
+        Ok(found)
     }
 }
 
@@ -114,6 +128,18 @@ mod tests {
         assert_eq!(check(Some(AVRO), &[url]), (None, Some((false, true))));
         assert_eq!(check(None, &[url, "print.key=true", "print.value=false"]), (None, Some((true, false))));
         assert_eq!(check(None, &[url, "print.key=true", long, avro]), (None, Some((false, true))));
+    }
+
+    #[test]
+    fn a_silent_registry_shortens_the_next_wait() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut properties = Properties::default();
+        properties.0.insert(URL.to_owned(), format!("http://{}", silent.local_addr().unwrap()));
+        let mut decoder = Decoder::new(&mut None, &mut properties, &Shell::without_files()).unwrap().unwrap();
+        decoder.wait = Duration::from_millis(10);
+
+        let reason = decoder.decode(SchemaId::Id(1), "t", false, b"").unwrap_err();
+        assert_eq!((reason.as_str(), decoder.wait), ("the registry does not answer in time", WAIT_IN_OUTAGE));
     }
 
     #[test]

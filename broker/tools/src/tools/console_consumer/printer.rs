@@ -188,7 +188,7 @@ impl Printer {
     fn print(&mut self, origin: Origin<'_>, record: &Record<'_>, shell: &mut Shell) -> Result<Fate, End> {
         self.count += 1;
         self.line.clear();
-        let [key, value] = self.decoder.as_ref().map(|it| it.texts(origin, record, shell)).unwrap_or_default();
+        let [key, value] = self.decoder.as_mut().map(|it| it.texts(origin, record, shell)).unwrap_or_default();
         let (key, value) = (key.as_deref().or(record.key), value.as_deref().or(record.value));
         let record = &Record { key, value, headers: record.headers.clone(), ..*record };
         match self.formatter.format(origin, record, &mut self.line).map_err(|error| error.with_class()) {
