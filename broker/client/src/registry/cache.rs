@@ -24,7 +24,7 @@ const FAILURES_PER_SUBJECT_MAX: usize = 50;
 pub(super) struct Cache {
     schemas: BTreeMap<Lookup, Arc<Schema>>,
     text_bytes: usize,
-    /// The failed lookups by subject, each with the time of its failure.
+    /// The failed lookups by subject, each with the time at which it may be repeated.
     failures: BTreeMap<String, Vec<(Lookup, Instant, RegistryError)>>,
     outage: Option<(Instant, RegistryError)>,
 }
@@ -37,7 +37,7 @@ impl Cache {
         }
 
         let failures = self.failures.get(&lookup.subject).into_iter().flatten();
-        let mut recent = failures.filter(|(_, at, _)| now < *at + FAILURE_TIME);
+        let mut recent = failures.filter(|(_, until, _)| now < *until);
         let count = recent.clone().count();
         if let Some((_, _, error)) = recent.find(|(failed, _, _)| failed == lookup) {
             return Some(Err(error.clone()));
@@ -69,8 +69,9 @@ impl Cache {
             self.failures.clear();
         }
         let failures = self.failures.entry(lookup.subject.clone()).or_default();
-        failures.retain(|(failed, at, _)| *failed != lookup && now < *at + FAILURE_TIME);
-        failures.push((lookup, now, error));
+        failures.retain(|(failed, until, _)| *failed != lookup && now < *until);
+        let time = if error.status == Some(500) { OUTAGE_TIME } else { FAILURE_TIME };
+        failures.push((lookup, now + time, error));
         self.outage = None;
     }
 }
@@ -97,6 +98,14 @@ mod tests {
         assert!(cache.get(&lookup(1, "a"), now).unwrap().is_ok());
         assert!(cache.get(&lookup(3, "b"), now).unwrap().is_err());
         assert!(cache.get(&lookup(2, "a"), now + OUTAGE_TIME).is_none());
+    }
+
+    #[test]
+    fn an_internal_error_stops_only_its_own_lookup() {
+        let (mut cache, now) = (Cache::default(), Instant::now());
+        cache.add_failure(lookup(1, "a"), RegistryError::new(Some(500), "broken"), now);
+        assert!(cache.get(&lookup(1, "a"), now).is_some() && cache.get(&lookup(2, "a"), now).is_none());
+        assert!(cache.get(&lookup(1, "a"), now + OUTAGE_TIME).is_none());
     }
 
     #[test]

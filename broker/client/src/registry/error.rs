@@ -35,9 +35,9 @@ impl RegistryError {
         self.error_code == Some(SCHEMA_NOT_FOUND)
     }
 
-    /// Whether every other request would fail in the same way.
+    /// Whether every other request would fail in the same way. Status 500 may concern only one schema.
     pub(super) fn is_outage(&self) -> bool {
-        self.status.is_none_or(|status| matches!(status, 300..=399 | 401 | 429 | 500..))
+        self.status.is_none_or(|status| matches!(status, 300..=399 | 401 | 429 | 501..))
     }
 }
 

@@ -134,8 +134,7 @@ fn resolve(answer: &Json, get: Get<'_>) -> Result<(Arc<Schema>, usize), Registry
                 return Err(RegistryError::unusable("the references of the schema are too many or too large"));
             }
             let answer = get(path).map_err(|error| {
-                let status = if error.is_outage() { error.status } else { Some(200) };
-                RegistryError::new(status, format!("a reference of the schema cannot be read: {error}"))
+                RegistryError::new(error.status, format!("a reference of the schema cannot be read: {error}"))
             })?;
             let next = Unparsed::read(path.clone(), &answer)?;
             text_bytes += next.size();

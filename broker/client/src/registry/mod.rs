@@ -208,6 +208,7 @@ impl Registry {
                 let message = match (json.get("message").and_then(Json::as_str), &self.login) {
                     (Some(message), Some(login)) => login.hide_in(message),
                     (Some(message), None) => message.to_owned(),
+                    (None, _) if status == 401 => "the registry's login is missing or wrong".to_owned(),
                     (None, _) => format!("the registry answers with HTTP status {status}"),
                 };
                 let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
