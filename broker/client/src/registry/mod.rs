@@ -101,7 +101,8 @@ impl Registry {
 
     /// Whether both clients have an address in common.
     pub fn shares_address(&self, other: &Self) -> bool {
-        self.servers.urls.iter().any(|url| other.servers.urls.contains(url))
+        let plain = |url: &str| url.to_lowercase().replace("://localhost:", "://127.0.0.1:");
+        self.servers.urls.iter().any(|url| other.servers.urls.iter().any(|it| plain(it) == plain(url)))
     }
 
     /// Whether every address has TLS or is a loopback address.
@@ -222,5 +223,19 @@ impl Registry {
 impl fmt::Debug for Registry {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Registry").field("urls", &self.servers.urls).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn localhost_is_the_loopback_address() {
+        let at = |url: &str| {
+            Registry::under(&[(URL.to_owned(), url.to_owned())].into(), &JvmOptions::default()).unwrap().unwrap()
+        };
+        assert!(at("http://localhost:8081").shares_address(&at("http://127.0.0.1:8081/")));
+        assert!(!at("http://localhost:8081").shares_address(&at("http://127.0.0.1:8082")));
     }
 }

@@ -81,6 +81,13 @@ async fn read_new(target: &Registry, old: &Contents, shell: &mut Shell) -> Resul
 }
 
 async fn import(target: &Registry, old: &Contents, new: &mut Contents, shell: &mut Shell) -> Result<(), End> {
+    let aliases = copy::aliases(old);
+    if !aliases.is_empty() {
+        let title = "Nothing was changed, because an alias hides the versions of these subjects in the old registry. \
+                     Remove their aliases for the copy:";
+        return Err(End::failed(report(title, aliases)));
+    }
+
     // Another spelling is no conflict if the new registry finds the schema by it.
     let missed = verify::look_up(target, old, new, |there, here| there.body != here.body, shell).await;
     let mut conflicts = missed.map_err(|error| failure("new", &error))?;

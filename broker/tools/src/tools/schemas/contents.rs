@@ -51,7 +51,9 @@ impl Version {
         members.extend(PARTS.into_iter().filter_map(|key| Some((key.to_owned(), answer.get(key)?.clone()))));
 
         let reference = |it: &Json| -> Option<Place> {
-            Some((referred(subject, it.get("subject")?.as_str()?), it.get("version")?.as_number()?))
+            // `:.:` names the default context.
+            let name = referred(subject, it.get("subject")?.as_str()?);
+            Some((name.strip_prefix(":.:").unwrap_or(&name).to_owned(), it.get("version")?.as_number()?))
         };
         let references = answer.get("references").and_then(Json::as_array).unwrap_or_default();
         let references = references.iter().map(reference).collect::<Option<Vec<_>>>()?;
@@ -101,6 +103,7 @@ impl Contents {
         }
 
         contents.scopes.insert(GLOBAL.to_owned());
+        contents.scopes.extend(subjects.iter().cloned());
         contents.read_settings(registry, shell).await?;
         Ok(contents)
     }

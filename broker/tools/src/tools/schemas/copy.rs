@@ -20,6 +20,12 @@ pub(super) struct Step {
     pub(super) body: Option<Json>,
 }
 
+/// The subjects that are aliases. The API shows the versions of another subject instead of their own.
+pub(super) fn aliases(old: &Contents) -> Vec<String> {
+    let is_alias = |config: &Json| config.get("alias").and_then(Json::as_str).is_some_and(|it| !it.is_empty());
+    old.configs.iter().filter(|(_, config)| is_alias(config)).map(|(subject, _)| subject.clone()).collect()
+}
+
 /// The versions of the new registry that contradict the old one.
 pub(super) fn conflicts(old: &Contents, new: &Contents) -> Vec<String> {
     let bodies: BTreeMap<_, _> =
@@ -167,6 +173,21 @@ mod tests {
         assert_eq!(shown(&versions(&old, &Contents::of(&[]))), expected);
         assert!(versions(&old, &old).is_empty() && settings(&old, &old).is_empty());
         assert_eq!(references_first(&Contents::of(&["a 1 1 x b", "b 1 2 y a"])).len(), 2);
+    }
+
+    #[test]
+    fn a_reference_may_name_the_default_context() {
+        let old = Contents::of(&[":.k:a 1 1 x :.:b", "b 1 2 y"]);
+        assert_eq!(references_first(&old).iter().map(|(_, version)| version.id).collect::<Vec<_>>(), [2, 1]);
+    }
+
+    #[test]
+    fn a_subject_that_is_an_alias_is_found() {
+        let mut old = Contents::of(&["a 1 1 x", "b 1 1 x"]);
+        for (subject, config) in [("a", r#"{"alias":"b"}"#), ("b", r#"{"alias":""}"#)] {
+            old.configs.insert(subject.to_owned(), Json::parse(config).unwrap());
+        }
+        assert_eq!(aliases(&old), ["a"]);
     }
 
     #[test]
