@@ -4,6 +4,7 @@
 //! `milena_registry` decides, and `milena_server::schemas` reads and appends.
 
 mod gate;
+mod load;
 mod logins;
 mod policy;
 mod room;

@@ -26,8 +26,8 @@ pub struct Batches {
 /// What [`Batches::replay`] has noticed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replayed {
-    /// Whether compaction has removed any of the offsets. It may have removed a tombstone.
-    pub has_gap: bool,
+    /// The number of offsets without a record. Compaction may have removed a tombstone there.
+    pub missing: i64,
     /// The number of batches that cannot be read to their end.
     pub unreadable: usize,
 }
@@ -60,7 +60,7 @@ impl Batches {
             seen += count.unwrap_or(0);
             unreadable += usize::from(count.is_none());
         }
-        Replayed { has_gap: seen < end.saturating_sub(start), unreadable }
+        Replayed { missing: (end.saturating_sub(start) - seen).max(0), unreadable }
     }
 
     /// Returns the number of records, including those that were not applied.
@@ -152,12 +152,12 @@ mod tests {
     }
 
     /// Replays the offsets below `end`. Producer 7 has aborted a transaction at the offsets 2 and 3.
-    fn replay(log: &[Vec<u8>], end: Offset) -> (String, bool, usize) {
+    fn replay(log: &[Vec<u8>], end: Offset) -> (String, i64, usize) {
         let end = Position { topic_id: 1, offset: end, record_epoch: 0, leader_epoch: 0 };
         let span = Span { start: 0, end, is_at_end: true, aborted: vec![(7, 2, 3)] };
         let (batches, mut keys) = (Batches { span, bytes: log.concat().into() }, Vec::new());
-        let Replayed { has_gap, unreadable } = batches.replay(&mut |key, _| keys.extend_from_slice(key));
-        (String::from_utf8(keys).unwrap(), has_gap, unreadable)
+        let Replayed { missing, unreadable } = batches.replay(&mut |key, _| keys.extend_from_slice(key));
+        (String::from_utf8(keys).unwrap(), missing, unreadable)
     }
 
     #[test]
@@ -171,7 +171,7 @@ mod tests {
             batch(transactional().control(true), 5, "f"),
             batch(BatchBuilder::new(), 6, "g"),
         ];
-        assert_eq!(replay(&log, 6), ("abe".to_owned(), false, 0));
+        assert_eq!(replay(&log, 6), ("abe".to_owned(), 0, 0));
 
         let bytes = log.concat();
         assert_eq!([7, 6, 1].map(|bound| end_of(&bytes, bound)), [Some(7), Some(6), None]);
@@ -181,8 +181,8 @@ mod tests {
     #[test]
     fn reports_gaps_and_unreadable_batches() {
         let mut log = [batch(BatchBuilder::new(), 0, "a"), batch(BatchBuilder::new(), 2, "c")];
-        assert_eq!(replay(&log, 3), ("ac".to_owned(), true, 0));
+        assert_eq!(replay(&log, 3), ("ac".to_owned(), 1, 0));
         *log[0].last_mut().unwrap() ^= 1;
-        assert_eq!(replay(&log, 3), ("c".to_owned(), true, 1));
+        assert_eq!(replay(&log, 3), ("c".to_owned(), 2, 1));
     }
 }

@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::LOGGER;
+use super::load::Load;
 
 /// Time limit for a request that changes nothing.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
@@ -54,6 +55,8 @@ pub(super) struct Store {
     compatibility: Level,
     group: String,
     state: RefCell<State>,
+    /// When the topic was last read from its start.
+    load_began_ms: Cell<i64>,
     /// The number of reads to the end that have begun.
     reads_begun: Cell<u64>,
     /// The number and the result of the last one that has ended. The lock allows one at a time.
@@ -73,6 +76,7 @@ struct State {
     is_loaded: bool,
     /// The number of batches that were skipped.
     unreadable: usize,
+    load: Load,
 }
 
 /// The result of one attempt to answer.
@@ -94,6 +98,7 @@ impl Store {
             compatibility,
             group,
             state: RefCell::default(),
+            load_began_ms: Cell::new(0),
             reads_begun: Cell::new(0),
             last_read: Mutex::new((0, Ok(()))),
             writing: Mutex::new(()),
@@ -231,11 +236,21 @@ impl Store {
     async fn read_to_end(&self) -> Result<(), Failure> {
         loop {
             let (node, from) = (Arc::clone(&self.node), self.state.borrow().position);
+            if from.is_none() {
+                self.load_began_ms.set(node.now());
+            }
             let read = self.on_broker(async move { schemas::read(&node, from).await }).await?;
-            if self.state.borrow_mut().add(from, read) {
+            let is_late = from.is_some() && self.may_have_lost_tombstones();
+            if self.state.borrow_mut().add(from, read, is_late) {
                 return Ok(());
             }
         }
+    }
+
+    /// Whether a tombstone may have expired since the load began. Its time may have begun a little earlier, so only half counts.
+    fn may_have_lost_tombstones(&self) -> bool {
+        let config = self.node.log_config(&self.node.image(), self.node.config.schema_topic());
+        self.node.now() - self.load_began_ms.get() >= config.delete_retention_ms / 2
     }
 
     /// Loads the topic, keeps the copy fresh, and reports the state to the doctor and the metrics. It ends with the thread.
@@ -297,7 +312,7 @@ impl Store {
 
 impl State {
     /// Adds the result of a read that began at `from`. Returns whether the state is at the end of the topic.
-    fn add(&mut self, from: Option<Position>, read: Read) -> bool {
+    fn add(&mut self, from: Option<Position>, read: Read, is_late: bool) -> bool {
         if from != self.position {
             // An append of this node was committed meanwhile.
             return false;
@@ -315,10 +330,17 @@ impl State {
 
         let was_loaded = self.is_loaded && from.is_some();
         let replayed = batches.replay(&mut |key, value| self.image.apply(key, value));
-        if was_loaded && replayed.has_gap {
+        if was_loaded && replayed.missing > 0 {
             // Compaction may have removed the tombstone of a record that the image has.
             *self = Self::default();
             return false;
+        }
+        if !was_loaded {
+            self.load.add(replayed.missing, is_late);
+            if let Some(load) = self.load.repetition().filter(|_| batches.is_at_end()) {
+                *self = Self { load, ..Self::default() };
+                return false;
+            }
         }
         self.position = Some(batches.end());
         self.unreadable += replayed.unreadable;
