@@ -20,7 +20,7 @@ pub(crate) const POLICY: &str = "cleanup.policy";
 
 const COMPACT: &str = "compact";
 /// The replication factor in a cluster with enough brokers.
-const REPLICAS: usize = 3;
+const REPLICAS: i16 = 3;
 const TIMEOUT_MS: i32 = 10_000;
 
 /// Whether a value of `cleanup.policy` is the one that the topic needs.
@@ -43,14 +43,16 @@ pub fn complete(node: &ReplicaNode, topic: &mut CreatableTopic) {
         topic.num_partitions = 1;
     }
     if topic.assignments.is_empty() && topic.replication_factor == -1 {
-        let possible = image.brokers.len().min(REPLICAS) as i16;
-        topic.replication_factor = possible.max(node.settings().default_replication_factor);
+        let settings = node.settings();
+        let expected = if node.controller.has_company() { settings.offsets_topic_replication_factor } else { 1 };
+        topic.replication_factor = replicas(image.brokers.len(), expected, settings.default_replication_factor);
     }
 
     // The loss of a committed record would let the registry give its id to another schema.
     let mut configs = vec![(POLICY, COMPACT), ("unclean.leader.election.enable", "false")];
     let min_in_sync = crate::topic_settings::min_in_sync(&node.live, &image, &topic.name);
-    if topic.replication_factor >= REPLICAS as i16 && min_in_sync < 2 {
+    let assigned = topic.assignments.first().map_or(0, |partition| partition.broker_ids.len());
+    if (topic.replication_factor >= REPLICAS || assigned >= REPLICAS as usize) && min_in_sync < 2 {
         configs.push(("min.insync.replicas", "2"));
     }
     for (key, value) in configs {
@@ -61,6 +63,11 @@ pub fn complete(node: &ReplicaNode, topic: &mut CreatableTopic) {
     }
 }
 
+/// The replication factor. In a new cluster, some of the `expected` brokers may not have registered yet.
+fn replicas(registered: usize, expected: i16, default: i16) -> i16 {
+    i16::try_from(registered).unwrap_or(i16::MAX).max(expected).min(REPLICAS).max(default)
+}
+
 /// Creates the topic unless it exists. The error is the controller's reason.
 pub(crate) async fn create(node: &ReplicaNode, name: &str) -> Result<(), String> {
     let mut topic = CreatableTopic::default()
@@ -68,13 +75,32 @@ pub(crate) async fn create(node: &ReplicaNode, name: &str) -> Result<(), String>
         .with_num_partitions(-1)
         .with_replication_factor(-1);
     complete(node, &mut topic);
+    let factor = topic.replication_factor;
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let submitted = node.submit((7, request), Duration::from_millis(TIMEOUT_MS as u64)).await;
     let response = submitted.map_err(|error| errors::name(error.code()).to_owned())?;
 
     let exists = [0, ResponseError::TopicAlreadyExists.code()];
     match response.topics.iter().find(|row| !exists.contains(&row.error_code)) {
+        Some(row) if row.error_code == ResponseError::InvalidReplicationFactor.code() => Err(format!(
+            "it needs {factor} brokers. Start them, or lower offsets.topic.replication.factor and \
+             default.replication.factor"
+        )),
         Some(row) => Err(row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code)).to_owned()),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_that_have_not_registered_yet_get_replicas_too() {
+        for (registered, expected, default, factor) in
+            [(1, 3, 1, 3), (1, 1, 1, 1), (2, 1, 1, 2), (9, 5, 1, 3), (9, 3, 4, 4)]
+        {
+            assert_eq!(replicas(registered, expected, default), factor);
+        }
     }
 }
