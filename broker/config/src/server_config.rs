@@ -124,10 +124,9 @@ impl ServerConfig {
         self.text("schema.registry.topic").unwrap_or("_schemas")
     }
 
-    /// Whether this is the topic of a schema registry that the configuration names, by its listener or by its topic.
-    pub fn protects_topic(&self, topic: &str) -> bool {
-        topic == self.schema_topic()
-            && self.text("schema.registry.listener").or(self.text("schema.registry.topic")).is_some()
+    /// The same, if the configuration has the registry's listener or its topic.
+    pub fn named_schema_topic(&self) -> Option<&str> {
+        self.text("schema.registry.listener").or(self.text("schema.registry.topic")).map(|_| self.schema_topic())
     }
 
     fn text(&self, key: &str) -> Option<&str> {

@@ -129,6 +129,11 @@ impl Node {
         milena_config::log_config(image.configs.topic(topic), &self.settings().log)
     }
 
+    /// Whether this is the topic of a schema registry that this node or any registered broker names.
+    pub fn protects_topic(&self, topic: &str) -> bool {
+        self.config.named_schema_topic() == Some(topic) || crate::schema_topic::is_registered(&self.image(), topic)
+    }
+
     /// A topic's `min.insync.replicas`.
     pub fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize {
         crate::topic_settings::min_in_sync(&self.live, image, topic).max(1) as usize
@@ -171,7 +176,7 @@ impl Node {
         mut names: Vec<String>,
         payer: Option<QuotaClient>,
     ) -> Vec<AutoCreatedTopic> {
-        if let Some(name) = names.iter().find(|name| self.config.protects_topic(name)).cloned() {
+        if let Some(name) = names.iter().find(|name| self.protects_topic(name)).cloned() {
             names.retain(|other| *other != name);
             if let Err(reason) = Box::pin(crate::schema_topic::create(self, &name)).await {
                 let (topic_id, error_code) = (Uuid::nil(), ResponseError::UnknownServerError.code());

@@ -1,6 +1,7 @@
 //! Creates the topic of the schema registry, and refuses the changes that would lose schemas.
 //!
-//! The protection applies on a node whose configuration names the registry's listener or its topic.
+//! A broker with the registry's listener or topic in its configuration names that topic in its registration, as a feature without
+//! levels. So every node protects the topic, also while that broker is down.
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use milena_metadata::image::MetadataImage;
 use milena_protocol::errors;
 use milena_replica::node::ReplicaNode;
 
@@ -15,13 +17,22 @@ use milena_replica::node::ReplicaNode;
 pub(crate) const REFUSED: ResponseError = ResponseError::PolicyViolation;
 /// The message of that error.
 pub(crate) const PROTECTED: &str = "The schema registry keeps its schemas in this topic. It must have one partition \
-    and cleanup.policy=compact, and cannot be deleted while schema.registry.listener or schema.registry.topic is set.";
+    and cleanup.policy=compact, and cannot be deleted while a broker has schema.registry.listener or \
+    schema.registry.topic.";
 pub(crate) const POLICY: &str = "cleanup.policy";
+/// The name of the feature, without the topic at its end.
+pub(crate) const FEATURE_PREFIX: &str = "milena.schemas.in.";
 
 const COMPACT: &str = "compact";
 /// The replication factor in a cluster with enough brokers.
 const REPLICAS: i16 = 3;
 const TIMEOUT_MS: i32 = 10_000;
+
+/// Whether a broker has registered with this topic for its schemas.
+pub(crate) fn is_registered(image: &MetadataImage, topic: &str) -> bool {
+    let mut features = image.brokers.iter().flat_map(|broker| &broker.features);
+    features.any(|feature| feature.name.strip_prefix(FEATURE_PREFIX) == Some(topic))
+}
 
 /// Whether a value of `cleanup.policy` is the one that the topic needs.
 pub(crate) fn is_compact(policy: Option<&str>) -> bool {

@@ -104,7 +104,7 @@ async fn try_to_create(node: &Node, topic: &CreatableTopic) -> bool {
         return false;
     }
     let mut topic = topic.clone();
-    if node.config.protects_topic(&topic.name) {
+    if node.protects_topic(&topic.name) {
         milena_server::schemas::complete_topic(node, &mut topic);
     }
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);

@@ -119,6 +119,7 @@ fn every_node_writes_and_reads_what_the_others_have_written() {
         writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
     });
     assert_eq!(ids.len(), 30);
+    assert_eq!(Client::connect(nodes.address(1)).delete_topic(SCHEMAS), ResponseError::PolicyViolation.code());
 
     nodes.kill(1);
     let id = until("the new leader takes a schema", || registries[2].register("later").1["id"].as_i64());

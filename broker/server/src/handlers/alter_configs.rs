@@ -74,7 +74,7 @@ fn validate(
     permissions: OnConfigs,
 ) -> Result<(), (ResponseError, String)> {
     permissions.check(context, resource.resource_type, &resource.resource_name)?;
-    if resource.resource_type == TOPIC && context.node.config.protects_topic(&resource.resource_name) {
+    if resource.resource_type == TOPIC && context.node.protects_topic(&resource.resource_name) {
         // A key that the request leaves out is removed.
         let policy = resource.configs.iter().find(|config| config.name.as_str() == POLICY);
         if !is_compact(policy.and_then(|config| config.value.as_deref())) {

@@ -21,7 +21,7 @@ pub(super) async fn handle(
 ) -> CreatePartitionsResponse {
     let check = |name: &TopicName| {
         alter.check(context, name)?;
-        if context.node.config.protects_topic(name) { Err(REFUSED) } else { Ok(()) }
+        if context.node.protects_topic(name) { Err(REFUSED) } else { Ok(()) }
     };
     let denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
     let mut response = submit(context, request).await;

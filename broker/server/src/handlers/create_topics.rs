@@ -29,7 +29,7 @@ pub(super) async fn handle(
     let check = |name: &TopicName| if may_create_any { Ok(()) } else { create.check(context, name) };
     let mut denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
     request.topics.retain_mut(|topic| {
-        if !context.node.config.protects_topic(&topic.name) {
+        if !context.node.protects_topic(&topic.name) {
             return true;
         }
         // For an existing topic the controller answers TOPIC_ALREADY_EXISTS, which clients expect.

@@ -93,10 +93,7 @@ async fn delete(
         return Err(ResponseError::InvalidTopicException);
     }
     let policy = context.node.log_config(image, topic).cleanup_policy;
-    if (policy.compact && !policy.delete)
-        || partition.check_writable().is_err()
-        || context.node.config.protects_topic(topic)
-    {
+    if (policy.compact && !policy.delete) || partition.check_writable().is_err() || context.node.protects_topic(topic) {
         return Err(ResponseError::PolicyViolation);
     }
     let start = if image.is_tiered(topic) {

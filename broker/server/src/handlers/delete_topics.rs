@@ -47,7 +47,7 @@ pub(super) async fn handle(
     let check = |row: &(Option<TopicName>, Uuid)| {
         authorize(row)?;
         let name = row.0.as_ref().map(|name| name.as_str()).or(image.topics.by_id(row.1).map(|topic| &*topic.name));
-        if name.is_some_and(|name| context.node.config.protects_topic(name)) { Err(REFUSED) } else { Ok(()) }
+        if name.is_some_and(|name| context.node.protects_topic(name)) { Err(REFUSED) } else { Ok(()) }
     };
     let mut denied = take_denied(&mut request.topic_names, |name| (Some(name.clone()), Uuid::nil()), check);
     denied.extend(take_denied(&mut request.topics, |topic| (topic.name.clone(), topic.topic_id), check));

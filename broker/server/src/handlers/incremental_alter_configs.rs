@@ -101,7 +101,7 @@ fn preprocess(context: &Context<'_>, resource: &AlterConfigsResource, validate_o
             crate::logging::alter_loggers(&alterations, validate_only).map_err(refusal)?;
             Ok(Road::Done)
         }
-        TOPIC if context.node.config.protects_topic(&resource.resource_name) => {
+        TOPIC if context.node.protects_topic(&resource.resource_name) => {
             let mut changes = resource.configs.iter().filter(|config| config.name.as_str() == POLICY);
             let sets_compact =
                 changes.all(|config| config.config_operation == 0 && is_compact(config.value.as_deref()));

@@ -22,6 +22,7 @@ use super::StartError;
 use super::log_dirs::random_uuid;
 use crate::logging::lifecycle;
 use crate::replaced_metadata;
+use crate::schema_topic;
 use crate::server::BoundListener;
 
 /// Before the controller is asked again whether the session of this broker's last process is over.
@@ -104,6 +105,9 @@ pub(super) async fn register(
         .with_log_dirs(directory_ids.to_vec())
         .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
     request.features.retain(|feature| !planted::is(Bug::LeadWithEmptyDisk) || &*feature.name != LOG_REPORTS);
+    if let Some(topic) = config.named_schema_topic() {
+        request.features.push(feature(&format!("{}{topic}", schema_topic::FEATURE_PREFIX), 0, 0));
+    }
     let failed = |what: &str| StartError::Registration(what.to_owned());
     let (mut began, mut is_duplicate) = (Instant::now(), false);
     loop {
