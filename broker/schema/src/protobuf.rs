@@ -21,7 +21,7 @@ mod tree;
 mod unit;
 mod well_known;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -48,18 +48,25 @@ impl Schema {
             None => parser::parse(text)?,
         };
 
+        // Karapace ignores the names of references. So in a stored schema, one that no import names stands for an unknown import.
+        let paths: BTreeSet<&str> = file.imports.iter().map(|import| &*import.path).collect();
+        let mut spare = references.iter().filter_map(|one| match &one.schema.0 {
+            Parsed::Protobuf(schema) if origin == Origin::Stored && !paths.contains(&*one.name) => Some(&schema.0),
+            _ => None,
+        });
         let references: BTreeMap<&str, &Parsed> = references.iter().map(|one| (&*one.name, &one.schema.0)).collect();
         let imports = file.imports.iter().map(|import| match (references.get(&*import.path), &import.path) {
             (Some(Parsed::Protobuf(schema)), _) => Ok(Arc::clone(&schema.0)),
             (Some(_), path) => Err(Error(format!("the reference \"{path}\" is not a Protobuf schema"))),
             (None, path) => built_in::file(path)
+                .or_else(|| spare.next())
                 .map(Arc::clone)
                 .ok_or_else(|| Error(format!("the import \"{path}\" is unknown: add a reference with this name"))),
         });
         let imports = imports.collect::<Result<_, _>>()?;
         let schema = Self(Arc::new(link::link(file, imports)?));
 
-        if origin == Origin::New {
+        if origin != Origin::Stored {
             check::check(&schema.0.file)?;
             // The registry must be able to parse what it stores.
             if [false, true].into_iter().any(|normalize| schema.text(normalize).len() > TEXT_BYTES_MAX) {

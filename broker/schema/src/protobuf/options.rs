@@ -42,7 +42,7 @@ pub(super) fn resolve(unit: &mut Unit, budget: &Budget) -> Result<(), Error> {
 }
 
 /// Calls `each` with the index of the enclosing message, the kind of declaration, and its options.
-fn visit(file: &mut File, each: &mut dyn FnMut(usize, &'static str, &mut Options)) {
+pub(super) fn visit(file: &mut File, each: &mut dyn FnMut(usize, &'static str, &mut Options)) {
     for (scope, message) in file.messages.iter_mut().enumerate() {
         each(scope, if scope == 0 { "File" } else { "Message" }, &mut message.options);
         for field in message.fields.iter_mut().chain(&mut message.extensions) {

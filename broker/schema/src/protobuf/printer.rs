@@ -1,12 +1,13 @@
 //! Prints a linked file. The registry compares schemas by this text.
 //!
-//! Normalisation sorts imports, fields, enum values and ranges, and prints full type names. Options are always sorted.
-//! Messages always keep their positions, because records name them by position.
+//! Normalisation sorts imports, fields, enum values and ranges, and prints full type names. Options are sorted by number,
+//! and with normalisation by name. Messages always keep their positions, because records name them by position.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use super::lexer::escape;
+use super::options;
 use super::tree::{
     Enum, Field, File, ImportKind, Label, Literal, Message, NUMBER_MAX, Options, Range, Reserved, Service, Symbol,
     TypeName, entry_name,
@@ -27,6 +28,7 @@ fn sorted(mut file: File) -> File {
         reserved.names.sort();
     };
     file.imports.sort();
+    options::visit(&mut file, &mut |_, _, options| options.list.sort_by(|one, other| one.0.cmp(&other.0)));
     for message in &mut file.messages {
         message.fields.sort_by_key(|field| field.number);
         message

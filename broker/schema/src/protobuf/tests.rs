@@ -102,6 +102,23 @@ message A {
 }
 
 #[test]
+fn normalisation_sorts_options_by_name() {
+    let schema = proto3("option go_package = 'g'; option optimize_for = SPEED; option deprecated = true;");
+    let options = "option deprecated = true;\noption go_package = \"g\";\noption optimize_for = SPEED;\n";
+    assert!(schema.text(true).ends_with(options), "{}", schema.text(true));
+    assert_stable(&schema, &[]);
+}
+
+#[test]
+fn only_a_stored_schema_may_import_a_reference_by_another_name() {
+    let text = "syntax = 'proto3'; import 'money.proto'; message Bill { Money due = 1; }";
+    let references = reference("money", proto3("message Money { int32 cents = 1; }"));
+    refused(parse(text, &references), "add a reference with this name");
+    let stored = Schema::parse(Format::Protobuf, text, &references, Origin::Stored).unwrap();
+    assert_eq!(stored.decode(&[0, 10, 2, 8, 5]).unwrap().to_string(), r#"{"due":{"cents":5}}"#);
+}
+
+#[test]
 fn an_invalid_schema_is_refused_with_the_reason() {
     for (body, words) in [
         ("message A {\n int32 a = 1 }", "line 2, column 14: expected \";\""),
