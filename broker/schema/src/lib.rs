@@ -52,8 +52,12 @@ impl Format {
 /// How strictly a schema is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
-    /// A client wants to register it.
+    /// A client wants to register it, and everything is checked.
     New,
+    /// As `New`, but the default of an Avro field need not fit its type.
+    NewWithAnyDefaults,
+    /// As `NewWithAnyDefaults`, and an Avro name may have any characters.
+    NewWithAnyNames,
     /// A registry has it already, so its names and defaults may be invalid.
     Stored,
 }

@@ -1,6 +1,6 @@
 //! Compares a new schema with the versions of its subject.
 
-use milena_schema::{Incompatibility, Json, Origin, Schema};
+use milena_schema::{Incompatibility, Json, Schema};
 
 use super::Call;
 use crate::contract::Contract;
@@ -28,7 +28,7 @@ impl Call<'_> {
             None => None,
         };
         let sought = self.sought(subject, offer)?;
-        let schema = self.image.parse(subject, &sought.definition, Origin::New).map_err(Response::invalid_schema)?;
+        let schema = self.checked(&sought)?;
         let problems = self.problems(subject, &schema, &self.completed(&sought), only);
 
         let is_compatible = Json::Bool(problems.is_empty());

@@ -1,6 +1,6 @@
 //! Adds a version to a subject, with an id that the registry chooses or that an import brings.
 
-use milena_schema::{Origin, TEXT_BYTES_MAX};
+use milena_schema::TEXT_BYTES_MAX;
 
 use super::search::{Likeness, Sought};
 use super::settings::{IMPORT, READWRITE};
@@ -69,7 +69,7 @@ impl<'a> Call<'a> {
 
     fn add(&self, sought: &Sought<'_>, asked_number: Option<i32>) -> Decision {
         let subject = sought.subject;
-        let schema = self.image.parse(subject, &sought.definition, Origin::New).map_err(Response::invalid_schema)?;
+        let schema = self.checked(sought)?;
         for link in &sought.definition.references {
             if self.image.version(&link.target(subject)).is_some_and(|target| target.is_deleted) {
                 return Err(Response::invalid_schema(format!("the reference '{}' names a deleted version", link.name)));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_schema::{Format, Origin, Schema};
+use milena_schema::{Format, Json, Origin, Schema};
 
 use super::Call;
 use crate::contract::Contract;
@@ -65,6 +65,16 @@ impl<'a> Call<'a> {
         let parsed = parsed.map(|schema| (Prints::of(&schema), schema)).map(|(prints, schema)| (schema, prints));
         let normalize = self.request.has("normalize") || self.normalizes(subject);
         Ok(Sought { subject, definition, parsed, normalize })
+    }
+
+    /// Parses a schema as a new version. Confluent's registry checks Avro's defaults only when it normalises, and producers rely on that.
+    pub(super) fn checked(&self, sought: &Sought<'_>) -> Result<Schema, Response> {
+        let origin = match self.config(sought.subject, "validateNewSchemas") {
+            Some(Json::Bool(false)) => Origin::NewWithAnyNames,
+            _ if sought.normalize => Origin::New,
+            _ => Origin::NewWithAnyDefaults,
+        };
+        self.image.parse(sought.subject, &sought.definition, origin).map_err(Response::invalid_schema)
     }
 
     /// A failed lookup stops a producer, so it takes any spelling, and a client need not repeat metadata and rules.

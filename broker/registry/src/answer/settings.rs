@@ -154,10 +154,9 @@ impl<'a> Call<'a> {
                     Json::String(policy.to_uppercase())
                 }
                 ("alias", Json::String(_)) if !subject::is_context(scope) => value.clone(),
-                ("normalize", Json::Bool(_))
+                ("normalize" | "validateNewSchemas", Json::Bool(_))
                 | ("compatibilityGroup", Json::String(_))
-                | ("validateFields" | "validateRules", Json::Bool(false))
-                | ("validateNewSchemas", Json::Bool(true)) => value.clone(),
+                | ("validateFields" | "validateRules", Json::Bool(false)) => value.clone(),
                 (name, _) if CONTRACTS.as_flattened().contains(&name) => value.clone(),
                 _ => {
                     return Err(Response::unprocessable(format!(

@@ -308,6 +308,29 @@ fn lists_and_aliases_show_nothing_of_a_closed_topic() {
 }
 
 #[test]
+fn a_wrong_avro_default_is_refused_only_with_normalisation() {
+    let mut registry = Registry::default();
+    let wrong = body(r#"{"type":"record","name":"R","fields":[{"name":"n","type":"long","default":"0"}]}"#, "");
+    registry.check("POST /subjects/s/versions?normalize=true", &wrong, "42201");
+    registry.check("POST /compatibility/subjects/s/versions?normalize=true", &wrong, "42201");
+    registry.check("POST /compatibility/subjects/s/versions", &wrong, r#"{"is_compatible":true}"#);
+    registry.register("s", &wrong, 1);
+}
+
+#[test]
+fn a_setting_lets_a_subject_with_invalid_avro_names_evolve() {
+    let mut registry = Registry::default();
+    let dashed = |field_type| avro("my-shop.Order", "unit-price", field_type);
+    registry.adopt("s", 1, 1, &dashed("int"), "");
+    registry.check("POST /subjects/s/versions", &body(&dashed("long"), ""), "42201");
+    registry.check_field("PUT /config/s", r#"{"validateNewSchemas":false}"#, "validateNewSchemas", "false");
+    registry.register("s", &body(&dashed("long"), ""), 2);
+    registry.check("POST /subjects/s/versions", &body(&dashed("string"), ""), "409");
+    let protobuf = body("syntax = 'proto3'; enum E { X = 1; }", r#","schemaType":"PROTOBUF""#);
+    registry.check("POST /subjects/s/versions", &protobuf, "42201");
+}
+
+#[test]
 fn requests_need_the_rights_of_their_topics() {
     let topic = str::to_owned;
     let with_reference = order("int", &reference("R", "common-value", 1));

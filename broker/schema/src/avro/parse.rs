@@ -1,6 +1,6 @@
 //! Reads a schema as Java's `Schema.Parser` does: with comments, names before their definitions, and equal definitions twice.
 //!
-//! It also takes `{"type": "Name"}`, as Avro 1.11 does. Names and defaults are checked only in a new schema.
+//! It also takes `{"type": "Name"}`, as Avro 1.11 does. The origin says whether names and defaults are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,8 +37,9 @@ pub(super) fn schema(text: &str, references: &[Reference], origin: Origin) -> Re
     }
 
     let text = print::text(&root, &types, Style::Plain)?;
-    // The text defines a type where it is first used. There it can be too deep, or lack a type without a namespace.
-    if origin == Origin::New && !(awaited.is_empty() && references.is_empty()) {
+    // The text defines a type where it is first used. There it can be too deep, lack a type without a namespace, or misread an invalid name.
+    let may_differ = origin == Origin::NewWithAnyNames || !awaited.is_empty() || !references.is_empty();
+    if origin != Origin::Stored && may_differ {
         schema(&text, references, Origin::Stored)
             .map_err(|why| format!("the schema is invalid with each type defined at its first use: {why}"))?;
     }
@@ -216,7 +217,7 @@ impl Parser {
         check_length(name)?;
         let is_valid = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
             && name.chars().all(|char| char.len_utf16() == 1 && char.is_alphanumeric() || char == '_');
-        if is_valid || self.origin == Origin::Stored {
+        if is_valid || matches!(self.origin, Origin::NewWithAnyNames | Origin::Stored) {
             return Ok(());
         }
         Err(format!("the name {:?} is invalid: use letters, digits and _, and no digit first", clipped(name)))

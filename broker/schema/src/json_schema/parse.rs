@@ -37,7 +37,7 @@ pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Re
     // Definitions that nothing uses are checked, and then dropped.
     let used = parser.nodes.len();
     parser.is_used = false;
-    while origin == Origin::New
+    while origin != Origin::Stored
         && let Some(definition) = parser.definitions.pop()
     {
         parser.schema(definition);
@@ -49,7 +49,7 @@ pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Re
 
     let target = |id: &Id| if let [Rule::Also(target)] = nodes[*id][..] { Some(target) } else { None };
     let is_endless = |id| std::iter::successors(Some(id), target).nth(DEPTH_MAX).is_some();
-    if origin == Origin::New && (0..used).any(is_endless) {
+    if origin != Origin::Stored && (0..used).any(is_endless) {
         return Err(Error(format!("a $ref leads in a circle, or through more than {DEPTH_MAX} others")));
     }
     Ok(nodes)
@@ -128,7 +128,7 @@ impl<'a> Parser<'a> {
     }
 
     fn is_strict(&self, place: Place<'a>) -> bool {
-        self.origin == Origin::New && place.document == 0
+        self.origin != Origin::Stored && place.document == 0
     }
 
     fn finish(&mut self) -> Result<(), Error> {
