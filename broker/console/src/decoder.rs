@@ -19,8 +19,6 @@ use milena_schema::{
     wire::{self, KEY_HEADER, SchemaId, VALUE_HEADER},
 };
 
-/// Registries count their ids from 1 or from 100,001. A larger number is probably plain data.
-const LIKELY_ID_MAX: i32 = 1 << 24;
 const WANTED_MAX: usize = 1000;
 /// After decoding for this long, a reader lets other requests run.
 const TURN: Duration = Duration::from_millis(250);
@@ -164,10 +162,7 @@ impl Decoder {
 
     fn part(&mut self, bytes: &[u8], header: Option<&[u8]>, is_key: bool) -> Option<Reading> {
         let (id, payload) = wire::split(bytes, header)?;
-        let is_in_header = wire::split(&[], header).is_some();
-        // Most 64-bit integers begin like an id.
-        let is_doubtful = !is_in_header && bytes.len() == size_of::<i64>();
-        let is_likely = is_in_header || (!is_doubtful && matches!(id, SchemaId::Id(..=LIKELY_ID_MAX)));
+        let (is_doubtful, is_likely) = (wire::may_be_integer(bytes, header), wire::has_likely_id(bytes, header));
 
         let began = Instant::now();
         let (mut content, basis) =

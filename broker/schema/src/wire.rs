@@ -13,6 +13,9 @@ pub const KEY_HEADER: &str = "__key_schema_id";
 /// The header that names the schema of the value.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
+/// Registries count their ids from 1 or from 100,001. A larger number is probably plain data.
+const LIKELY_ID_MAX: i32 = 1 << 24;
+
 /// What a registry finds a schema by. `Display` prints it as a registry's path needs it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaId {
@@ -41,6 +44,33 @@ pub fn split<'a>(bytes: &'a [u8], header: Option<&[u8]>) -> Option<(SchemaId, Co
         Some((id, [])) => Some((id, Cow::Borrowed(bytes))),
         Some((id, indexes)) => Some((id, Cow::Owned([indexes, bytes].concat()))),
         None => prefix(bytes).map(|(id, payload)| (id, Cow::Borrowed(payload))),
+    }
+}
+
+/// Whether the bytes may be a 64-bit integer, most of which begin like an id.
+pub fn may_be_integer(bytes: &[u8], header: Option<&[u8]>) -> bool {
+    bytes.len() == size_of::<i64>() && header.and_then(prefix).is_none()
+}
+
+/// Whether the bytes probably name a schema, even if no registry confirms it.
+pub fn has_likely_id(bytes: &[u8], header: Option<&[u8]>) -> bool {
+    header.and_then(prefix).is_some()
+        || (!may_be_integer(bytes, header) && matches!(prefix(bytes), Some((SchemaId::Id(..=LIKELY_ID_MAX), _))))
+}
+
+/// Reads a key that is no text as a big-endian integer or as a UUID. Returns the name of its type, and its text.
+pub fn plain_key(bytes: &[u8]) -> Option<(&'static str, String)> {
+    if str::from_utf8(bytes).is_ok_and(|text| !text.contains(|it: char| it.is_control() && !it.is_ascii_whitespace())) {
+        return None;
+    }
+    match bytes.len() {
+        4 => Some(("int32", i32::from_be_bytes(bytes.try_into().ok()?).to_string())),
+        8 => Some(("int64", i64::from_be_bytes(bytes.try_into().ok()?).to_string())),
+        _ => {
+            let uuid: [u8; 16] = bytes.try_into().ok()?;
+            let (version, variant) = (uuid[6] >> 4, uuid[8] >> 6);
+            ((1..=8).contains(&version) && variant == 0b10).then(|| ("UUID", SchemaId::Guid(uuid).to_string()))
+        }
     }
 }
 

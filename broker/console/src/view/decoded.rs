@@ -1,8 +1,10 @@
 //! Chooses how to show a key or a value: by its schema, as an integer or a UUID, or as its bytes.
 
 use maud::{Markup, Render, html};
-use milena_schema::{Format, wire::SchemaId};
-use uuid::{Uuid, Variant};
+use milena_schema::{
+    Format,
+    wire::{SchemaId, plain_key},
+};
 
 use super::{badge, payload::snippet, text::Text};
 use crate::decoder::{Basis, Reading};
@@ -57,24 +59,10 @@ pub(crate) fn format_name(format: Format) -> &'static str {
     }
 }
 
-/// Reads a key that is no text as a big-endian integer or as a UUID.
-fn plain_key(bytes: &[u8]) -> Option<(&'static str, String)> {
-    if str::from_utf8(bytes).is_ok_and(|text| !text.contains(|it: char| it.is_control() && !it.is_ascii_whitespace())) {
-        return None;
-    }
-    match bytes.len() {
-        4 => Some(("int32", i32::from_be_bytes(bytes.try_into().ok()?).to_string())),
-        8 => Some(("int64", i64::from_be_bytes(bytes.try_into().ok()?).to_string())),
-        _ => {
-            let uuid = Uuid::from_slice(bytes).ok()?;
-            let is_valid = uuid.get_variant() == Variant::RFC4122 && (1..=8).contains(&uuid.get_version_num());
-            is_valid.then(|| ("UUID", uuid.to_string()))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     #[test]

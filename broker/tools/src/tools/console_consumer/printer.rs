@@ -30,7 +30,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
         "How records are printed: print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key, \
          print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
          value.deserializer, headers.deserializer. With schema.registry.url, Avro, Protobuf and JSON Schema are \
-         printed as JSON.",
+         printed as JSON. guess.formats=true prints what the bytes show without a registry.",
     ),
     value(&["formatter-config"], "file", "Properties file with the keys of --formatter-property."),
     value(&["key-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for keys."),
