@@ -53,7 +53,10 @@ def main(url: str, *tasks: str) -> None:
         if action == "read":
             print(json.dumps(read(client, context, kind, bytes.fromhex(data))))
         else:
-            print(write(client, context, kind, json.loads(data), action == "register").hex())
+            value = write(client, context, kind, json.loads(data), action == "register")
+            # This client reads with the schema that the writer has cached.
+            assert read(client, context, kind, value) == json.loads(data)
+            print(value.hex())
 
 
 main(*sys.argv[1:])

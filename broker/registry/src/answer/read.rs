@@ -8,7 +8,7 @@ use super::Call;
 use crate::definition::{Definition, Digest, digest_text};
 use crate::members::{number, object, set};
 use crate::record::Version;
-use crate::request::{IdPart, Route};
+use crate::request::{IdPart, Read, Route};
 use crate::response::Response;
 use crate::subject::{self, ANY_CONTEXT};
 
@@ -123,7 +123,7 @@ impl<'a> Call<'a> {
     /// The schema in the form that the query asks for.
     pub(super) fn shown(&self, version: &Version) -> Result<Definition, Response> {
         let mut definition = version.definition.clone();
-        if self.request.parameter("format") == Some("serialized") && definition.format() == Some(Format::Protobuf) {
+        if self.wants_serialized() && definition.format() == Some(Format::Protobuf) {
             let schema = self.image.parsed(version).map_err(Response::invalid_schema)?;
             definition.text = schema.serialized().unwrap_or(definition.text);
         }
@@ -136,6 +136,14 @@ impl<'a> Call<'a> {
             }
         }
         Ok(definition)
+    }
+
+    /// A client that sends a descriptor caches the answer, and later reads it as a descriptor.
+    fn wants_serialized(&self) -> bool {
+        match (self.request.parameter("format"), &self.request.route) {
+            (None, Route::Register(_, offer) | Route::Read(_, Read::LookUp(offer))) => offer.definition.is_serialized(),
+            (format, _) => format == Some("serialized"),
+        }
     }
 
     fn without_subject(&self, version: &Version) -> Result<Json, Response> {

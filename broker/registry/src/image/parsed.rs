@@ -125,6 +125,10 @@ impl Image {
         version: &Version,
         parse: impl FnOnce() -> Result<(Schema, Size), String>,
     ) -> Result<Arc<Schema>, String> {
+        // A version that is not committed yet may lose its place to another schema.
+        if !self.version(&version.place).is_some_and(|stored| std::ptr::eq(stored, version)) {
+            return parse().map(|(schema, _)| Arc::new(schema));
+        }
         if let Some(schema) = self.cache.lock().schemas.get(&version.place) {
             return Ok(Arc::clone(schema));
         }

@@ -47,9 +47,23 @@ fn protobuf_as_text_and_as_a_descriptor_is_one_schema() {
     registry.adopt("s", 1, 9, text, r#","schemaType":"PROTOBUF""#);
     let serialized = field(&registry.call("GET /schemas/ids/9?format=serialized", ""), "schema");
     assert!(!serialized.contains(' '), "{serialized}");
-    registry.check_field("POST /subjects/s", &protobuf(&serialized), "schema", text);
+    registry.check_field("POST /subjects/s", &protobuf(text), "schema", text);
+    registry.check_field("POST /subjects/s", &protobuf(&serialized), "schema", &serialized);
     registry.register("t", &protobuf(&serialized), 9);
     registry.check("POST /subjects/u/versions", &body(text, ""), "42201");
+}
+
+#[test]
+fn a_registration_that_is_not_stored_leaves_no_trace() {
+    let mut registry = Registry { read_only: Some("mirrored".to_owned()), ..Registry::default() };
+    let protobuf = |name: &str| body(&format!("syntax = 'proto3'; message {name} {{}}"), r#","schemaType":"PROTOBUF""#);
+    registry.check("POST /subjects/s/versions?format=serialized", &protobuf("Refused"), "42205");
+
+    registry.read_only = None;
+    registry.register("s", &protobuf("Stored"), 1);
+    let serialized = field(&registry.call("GET /schemas/ids/1?format=serialized", ""), "schema");
+    registry.check_field("POST /subjects/s?format=text", &body(&serialized, r#","schemaType":"PROTOBUF""#), "id", "1");
+    registry.check("POST /subjects/s", &protobuf("Refused"), "40403");
 }
 
 #[test]
