@@ -56,6 +56,7 @@ const CASES: &[(&str, Case)] = &[
     ("two-kills", |tools, name| on(tools, name, THREE, |site, all| kills::run(site, all, 2))),
     ("clients", |tools, name| on(tools, name, ONE, |site, all| clients::run(site, &all[0], &Library::ALL))),
     ("takeover", takeover::run),
+    ("adoption", |tools, name| after(takeover::on_kafka, tools, name, ONE, takeover::adopt_and_release)),
     ("many-kills", |tools, name| on(tools, name, THREE, |site, all| kills::run(site, all, 20))),
 ];
 
@@ -69,11 +70,23 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
     Ok(side_by_side::run_with(2, "schemas", cases, only, |name, case| case(tools, name)))
 }
 
-/// Runs a case on a new cluster with a registry on each node. A failure shows the last warnings, and keeps logs and data.
+/// Runs a case on a new cluster with a registry on each node.
 fn on(tools: &Tools, name: &str, layout: Layout, case: impl FnOnce(&mut Site, &[Registry]) -> Outcome) -> Outcome {
+    after(|_| Ok(()), tools, name, layout, case)
+}
+
+/// The same, with a step before Milena's first start. A failure shows the last warnings, and keeps logs and data.
+fn after(
+    prepare: fn(&mut Site) -> Outcome,
+    tools: &Tools,
+    name: &str,
+    layout: Layout,
+    case: impl FnOnce(&mut Site, &[Registry]) -> Outcome,
+) -> Outcome {
     let mut site = Site::create(tools, layout)?;
     let (registries, ids) = (Registry::add_to(&site)?, site.all());
-    let outcome = site.start(Side::Milena, &ids).and_then(|()| {
+    let outcome = prepare(&mut site).and_then(|()| {
+        site.start(Side::Milena, &ids)?;
         registries.iter().try_for_each(|registry| registry.get("/subjects").map(drop))?;
         case(&mut site, &registries)?;
         ids.iter().try_for_each(|id| LoggedErrors::default().check(&site.node(*id).log()))

@@ -1,4 +1,4 @@
-//! A registry takes over the topic of another one through a mirror. A third one then copies it through the API.
+//! A registry takes over the topic of another one through a mirror or an adoption. A third one copies it through the API.
 //!
 //! No other registry can be installed, so the case writes the topic itself, and a Milena at the source serves as the old server.
 
@@ -33,6 +33,31 @@ pub(super) fn run(tools: &Tools, name: &str) -> Outcome {
         cut_over(pair, &old, &new)?;
         on(tools, name, ONE, |_, third| copy(&pair.target, &new, &third[0]))
     })
+}
+
+/// Leaves the directory of an Apache Kafka that has the topic.
+pub(super) fn on_kafka(site: &mut Site) -> Outcome {
+    site.format()?;
+    site.start(Side::Kafka, &[1])?;
+    topics::create(site, SCHEMAS, 1, &[("cleanup.policy", "compact"), ("compression.type", "gzip")])?;
+    append_json(site, &history())?;
+    site.stop(&[1])
+}
+
+/// The registry continues the ids of the adopted topic. After the release, Kafka serves the new record too.
+pub(super) fn adopt_and_release(site: &mut Site, registries: &[Registry]) -> Outcome {
+    require_history(&registries[0])?;
+    let id = registries[0].register("fresh", "Fresh")?;
+    require(id == HIGHEST_ID + 1, &format!("the id after the highest one, not {id}"))?;
+    let written = topics::committed_records(site, SCHEMAS)?;
+    let (key, _) = version("fresh", 1, id, "Fresh");
+    require(written.last().is_some_and(|(last, _)| *last == key), &format!("the last key is {key}: {written:?}"))?;
+
+    site.stop(&[1])?;
+    site.release(&[1], "release")?;
+    site.start(Side::Kafka, &[1])?;
+    site.until_whole(&[SCHEMAS])?;
+    require(topics::committed_records(site, SCHEMAS)? == written, "Kafka has the same records")
 }
 
 fn history() -> Vec<(String, Value)> {
