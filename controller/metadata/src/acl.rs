@@ -139,6 +139,18 @@ impl Acl {
     }
 }
 
+/// The request that describes all ACLs.
+pub fn request_for_all() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(ResourceType::Any.id())
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(PatternType::Any.id())
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(AclOperation::Any.id())
+        .with_permission_type(Permission::Any.id())
+}
+
 /// Selects ACLs. `Any` and `None` match every value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are those of `Acl`")]

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest,
-    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
+    DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
     alter_client_quotas_request::{EntityData, EntryData, OpData},
     alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
     create_acls_request::AclCreation,
@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use milena_client::{Client, Error, To, check, text};
 use milena_metadata::{
-    acl::{Acl, AclOperation, PatternType, Permission, ResourceType},
+    acl::{self, Acl, AclOperation, PatternType, Permission, ResourceType},
     scram::{ITERATIONS, ScramMechanism},
 };
 
@@ -58,16 +58,7 @@ pub(crate) async fn set_password(
 
 /// Returns all ACLs, sorted by principal.
 pub(crate) async fn acls(pool: &Pool) -> Result<Vec<Acl>, Error> {
-    let request = |_| {
-        DescribeAclsRequest::default()
-            .with_resource_type_filter(ResourceType::Any.id())
-            .with_resource_name_filter(None)
-            .with_pattern_type_filter(PatternType::Any.id())
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_operation(AclOperation::Any.id())
-            .with_permission_type(Permission::Any.id())
-    };
+    let request = |_| acl::request_for_all();
     let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
     check(answer.error_code, answer.error_message.as_ref())?;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{DescribeAclsRequest, DescribeUserScramCredentialsRequest};
+use kafka_protocol::messages::DescribeUserScramCredentialsRequest;
 use milena_metadata::MetadataImage;
-use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::acl::{self, Acl};
 use milena_metadata::decide::is_internal;
 use milena_metadata::mirror::{MirrorChange, MirrorState, NEXT_BATCH};
 use milena_mirror::acls::{Here, decide, described};
@@ -64,14 +64,7 @@ pub(super) async fn copy(link: &Link, listing: &Listing, new: &Topics<'_>, found
 
 /// All ACLs of the source, or why it refuses them. `None` if it has no authorizer. Fails if it does not answer.
 async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ResourceType::Any.id())
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(PatternType::Any.id())
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(AclOperation::Any.id())
-        .with_permission_type(Permission::Any.id());
+    let request = acl::request_for_all();
     let answer = match link.source.ask(None, move |_| request).await {
         Ok(answer) => answer,
         Err(error) if error.is_unsupported() => return Ok(None),

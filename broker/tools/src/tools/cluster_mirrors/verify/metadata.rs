@@ -6,7 +6,7 @@ use std::{
 };
 
 use kafka_protocol::messages::{
-    DescribeAclsRequest, DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
     describe_configs_response::DescribeConfigsResourceResult,
 };
 use milena_client::{
@@ -17,7 +17,7 @@ use milena_client::{
     share_groups, text,
 };
 use milena_metadata::{
-    acl::{Acl, AclOperation, PatternType, Permission, ResourceType},
+    acl::{self, Acl},
     decide::is_internal,
 };
 use milena_mirror::{
@@ -245,14 +245,7 @@ async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Desc
 
 /// A cluster without an authorizer has none.
 async fn describe_acls(client: &mut Client) -> Result<Vec<Acl>, Error> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ResourceType::Any.id())
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(PatternType::Any.id())
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(AclOperation::Any.id())
-        .with_permission_type(Permission::Any.id());
+    let request = acl::request_for_all();
     let answer = client.operation("describeAcls", async |client| {
         let answer = client.ask(To::Any, |_| request.clone()).await?;
         check(answer.error_code, None).map(|()| answer)
