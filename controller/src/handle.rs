@@ -5,6 +5,7 @@ use std::{
     thread::JoinHandle,
 };
 
+use futures_util::future::BoxFuture;
 use milena_metadata::{Call, MetadataImage};
 use milena_net::listener::ListenerError;
 use milena_storage::{disk::Disk, env::Env};
@@ -135,7 +136,16 @@ impl Controller {
     /// Recovers the metadata log and starts the controller. A new node of several waits until a majority of them is there.
     ///
     /// [`Controller::image`] is then what this node last knew to be committed; it is complete once a [`Controller::submit`] was answered.
-    pub async fn start(mut config: ControllerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Self, StartError> {
+    pub fn start(
+        config: ControllerConfig,
+        disk: Arc<dyn Disk>,
+        env: Env,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Without the box, every crate that awaits this would compile all of Raft again.
+        Box::pin(Self::open(config, disk, env))
+    }
+
+    async fn open(mut config: ControllerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Self, StartError> {
         config.has_lost_log |= exists(&*disk, &config.dir.join(SET_ASIDE_DIRECTORY))?;
         let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
         let starts = Starts::open(&config, Arc::clone(&disk), &env)?;

@@ -35,6 +35,7 @@ mod topic_settings;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use milena_config::{ProcessRoles, ServerConfig};
 use milena_controller::Controller;
 use milena_replica::env;
@@ -79,8 +80,13 @@ impl Broker {
     }
 
     /// The same with other clocks and threads: those of a simulated node, whose runtime has one thread.
-    pub async fn start_in(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Self, StartError> {
-        startup::start(config, disk, env).await
+    pub fn start_in(
+        config: ServerConfig,
+        disk: Arc<dyn Disk>,
+        env: Env,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Without the box, every crate that awaits this would compile the node's tasks again.
+        Box::pin(startup::start(config, disk, env))
     }
 
     /// The addresses that are listened on.
@@ -102,7 +108,11 @@ impl Broker {
     }
 
     /// Stops accepting, lets requests under way end, closes every log and marks the log dirs as cleanly shut down.
-    pub async fn shutdown(mut self) {
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.stop_in_order())
+    }
+
+    async fn stop_in_order(mut self) {
         let ProcessRoles { broker, controller } = self.node.config.process_roles;
         if broker {
             tracing::info!(target: "kafka.server.BrokerServer", "[BrokerServer id={}] shutting down", self.node.id);

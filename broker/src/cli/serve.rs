@@ -94,7 +94,7 @@ async fn serve(
     };
     let broker = started.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     if let Err(reason) = monitoring.watch(broker.node()) {
-        Box::pin(broker.shutdown()).await;
+        broker.shutdown().await;
         return Err(reason);
     }
     let node_id = broker.node().id;
@@ -117,7 +117,7 @@ async fn serve(
         tracing::error!(target: "kafka.server.BrokerServer", "the broker cannot go on and stops: {reason}");
     }
     monitoring.stopping();
-    Box::pin(broker.shutdown()).await;
+    broker.shutdown().await;
     lifecycle::shut_down(node_id, roles);
     Ok(code)
 }

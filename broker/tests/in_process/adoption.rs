@@ -96,7 +96,7 @@ impl Cluster {
     /// Starts all nodes, lets a client of the topic's leader act, and stops them.
     fn serve(&self, repair: impl Fn(&SimDisk) + Sync, act: impl Fn(&mut Client)) {
         let start = |runtime: &Runtime, config, disk| {
-            runtime.block_on(Box::pin(Broker::start_on(config, disk))).map_err(|error| error.to_string())
+            runtime.block_on(Broker::start_on(config, disk)).map_err(|error| error.to_string())
         };
         let nodes = self.on_all(repair, start);
         let leads = |broker: &Broker| {
@@ -113,7 +113,7 @@ impl Cluster {
 
         std::thread::scope(|scope| {
             for (broker, runtime) in nodes {
-                scope.spawn(move || runtime.block_on(Box::pin(broker.shutdown())));
+                scope.spawn(move || runtime.block_on(broker.shutdown()));
             }
         });
         self.disks.iter().for_each(|disk| disk.crash(Crash::Process));
@@ -185,12 +185,7 @@ fn measure(of_kafka: &Cluster) -> (u64, u64, Cluster) {
         let cluster = of_kafka.fork();
         let disk = &cluster.disks[0];
         disk.fail_after(*operation, Fault::Stop);
-        assert!(
-            Runtime::new()
-                .unwrap()
-                .block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone()))))
-                .is_err()
-        );
+        assert!(Runtime::new().unwrap().block_on(Broker::start_on(cluster.config(0), Arc::new(disk.clone()))).is_err());
         disk.crash(Crash::Process);
         let has = |name: &str| disk.metadata(&Path::new(HOME).join(name)).is_ok();
         has("milena-metadata") && !has("milena-adopting")
@@ -238,8 +233,7 @@ fn a_node_does_not_start_in_the_middle_of_its_release() {
         let disk = cluster.disks[0].fork();
         disk.replace(&Path::new(HOME).join(mark), b"").unwrap();
         let before = disk.files();
-        let started =
-            Runtime::new().unwrap().block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone()))));
+        let started = Runtime::new().unwrap().block_on(Broker::start_on(cluster.config(0), Arc::new(disk.clone())));
         assert!(started.unwrap_err().to_string().contains("milena storage release"));
         assert_eq!(disk.files(), before);
     }
@@ -254,7 +248,7 @@ fn a_node_that_adopts_late_is_checked_against_the_running_cluster() {
     let cluster =
         Cluster::on([&adopted.disks[0], &adopted.disks[1], &of_kafka.disks[2]].into_iter().map(SimDisk::fork));
 
-    let start = |runtime: &Runtime, config, disk| Ok(runtime.block_on(Box::pin(Broker::start_on(config, disk))));
+    let start = |runtime: &Runtime, config, disk| Ok(runtime.block_on(Broker::start_on(config, disk)));
     let nodes = cluster.on_all(|_| {}, start);
     let refusal = nodes[2].0.as_ref().unwrap_err().to_string();
     assert!(refusal.contains("in-sync replicas are in no log dir") && refusal.contains("later-"), "{refusal}");
@@ -272,7 +266,7 @@ fn nodes_with_partitions_and_without_metadata_never_begin_a_cluster() {
             |_| {},
             |runtime, mut config, disk| {
                 config.quorum.registration_timeout = Duration::from_secs(3);
-                Ok(runtime.block_on(Box::pin(Broker::start_on(config, disk))).unwrap_err().to_string())
+                Ok(runtime.block_on(Broker::start_on(config, disk)).unwrap_err().to_string())
             },
         );
         let refusals: Vec<String> = refusals.into_iter().map(|(refusal, _)| refusal).collect();

@@ -144,7 +144,7 @@ impl Site {
 
     async fn stop(self) {
         drop(self.client);
-        Box::pin(self.broker.shutdown()).await;
+        self.broker.shutdown().await;
     }
 }
 

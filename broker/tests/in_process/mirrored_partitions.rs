@@ -155,10 +155,10 @@ async fn clients_are_refused_until_the_stop_and_then_go_on_in_order() {
 
     // The source's second batch has the same producer and sequence number as the next one.
     drop(partition);
-    Box::pin(mirrored.broker.shutdown()).await;
+    mirrored.broker.shutdown().await;
     mirrored.broker = start(&mirrored.nodes, 1).await.unwrap();
     assert_eq!([1, 0].map(|sequence| mirrored.produce(sequence).base_offset), [3, 2]);
-    Box::pin(mirrored.broker.shutdown()).await;
+    mirrored.broker.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,6 +184,6 @@ async fn the_log_begins_with_the_sources_first_batch_and_follows_its_start() {
         mirrored.set_state(MirrorState::Mirroring).await;
         follow_source_start(node, &partition, leader_epoch, 500).await.unwrap();
         assert_eq!((bounds(), partition.last_batch().await.unwrap()), ((110, 110), None));
-        Box::pin(mirrored.broker.shutdown()).await;
+        mirrored.broker.shutdown().await;
     }
 }

@@ -135,7 +135,7 @@ fn a_listener_without_a_mechanism_does_not_start_open() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_mechanism_that_cannot_be_served_stops_the_start_until_the_copy_is_removed() {
     let dir = tempfile::tempdir().unwrap();
-    Box::pin(Broker::start(configure(dir.path(), PLAIN)).await.unwrap().shutdown()).await;
+    Broker::start(configure(dir.path(), PLAIN)).await.unwrap().shutdown().await;
     let copy = dir.path().join("data/milena-metadata/security.properties");
     std::fs::write(&copy, "sasl.enabled.mechanisms=GSSAPI\n").unwrap();
     let refusal = Broker::start(configure(dir.path(), PLAIN)).await.map(drop).unwrap_err().to_string();
@@ -171,7 +171,7 @@ async fn cve_2025_27817_and_cve_2025_27818_a_stored_address_or_login_module_is_n
         alter.current_dir(&dir).args(words.split(' ')).arg(broker.addresses()[0].to_string()).output().unwrap();
     assert!(altered.status.success(), "{altered:?}");
 
-    Box::pin(broker.shutdown()).await;
+    broker.shutdown().await;
     let broker = Broker::start(configure(dir.path(), PLAIN)).await.unwrap();
     assert!(first_answer(&broker, "PLAIN", "\0ann\0pencil").is_some());
     assert!(first_answer(&broker, "PLAIN", "\0eve\0pen").is_none());

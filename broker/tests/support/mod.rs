@@ -61,7 +61,7 @@ pub(crate) fn lone_config(properties: &str) -> ServerConfig {
 
 /// Starts a node on the runtime of an async test.
 pub(crate) async fn start(nodes: &Nodes, id: i32) -> Result<Broker, StartError> {
-    Box::pin(Broker::start(config(nodes, id))).await
+    Broker::start(config(nodes, id)).await
 }
 
 /// A node with a runtime of its own, for a test that blocks. Dropping it ends its tasks without an orderly stop.
@@ -71,7 +71,7 @@ impl InProcess {
     /// Starts a node, and waits until it serves.
     pub(crate) fn start(config: ServerConfig, disk: impl Disk + 'static, threads: usize) -> Self {
         let runtime = runtime(threads);
-        let broker = runtime.block_on(Box::pin(Broker::start_on(config, Arc::new(disk)))).unwrap();
+        let broker = runtime.block_on(Broker::start_on(config, Arc::new(disk))).unwrap();
         Self(Some((broker, runtime)))
     }
 
@@ -88,9 +88,7 @@ impl InProcess {
     /// Stops the node in order.
     pub(crate) fn stop(mut self) {
         let (broker, runtime) = self.0.take().unwrap();
-        runtime
-            .block_on(async { tokio::time::timeout(PATIENCE, Box::pin(broker.shutdown())).await })
-            .expect("it stops");
+        runtime.block_on(async { tokio::time::timeout(PATIENCE, broker.shutdown()).await }).expect("it stops");
     }
 }
 

@@ -185,7 +185,7 @@ impl Machine {
         let gives_up = process::now() + config.quorum.registration_timeout;
         let mut stop = self.stop.subscribe();
 
-        let broker = match Box::pin(Broker::start_in(config, Arc::new(self.disk()), env)).await {
+        let broker = match Broker::start_in(config, Arc::new(self.disk()), env).await {
             Ok(broker) => broker,
             // As in Kafka, a start ends when it finds no controller. The checks notice if it should have found one.
             Err(error @ (StartError::Refused(_) | StartError::Registration(_) | StartError::DuplicateBroker(_)))
@@ -205,7 +205,7 @@ impl Machine {
             _ = stop.wait_for(|stop| *stop) => {}
         }
         *self.node.lock() = Weak::new();
-        Box::pin(broker.shutdown()).await;
+        broker.shutdown().await;
     }
 }
 
