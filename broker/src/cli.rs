@@ -70,7 +70,7 @@ impl ConfigArguments {
         let mut sources = Sources { file: self.file, environment, overrides: self.overrides };
         let ports = if sources.is_empty() { Defaults::Loopback } else { Defaults::Closed };
         if self.schema_registry {
-            // The start reports a file that cannot be read.
+            // An unreadable file is ignored here, because startup reports it.
             let keys = given(&sources).unwrap_or_default();
             if keys.get(registry::LISTENER).is_none_or(|address| address.trim().is_empty()) {
                 sources.overrides.push((registry::LISTENER.to_owned(), registry::DEFAULT_LISTENER.to_owned()));

@@ -124,7 +124,7 @@ impl ServerConfig {
         self.text("schema.registry.topic").unwrap_or("_schemas")
     }
 
-    /// The same, if the configuration has the registry's listener or its topic.
+    /// `schema.registry.topic`, if the configuration sets the registry's listener or its topic.
     pub fn named_schema_topic(&self) -> Option<&str> {
         self.text("schema.registry.listener").or(self.text("schema.registry.topic")).map(|_| self.schema_topic())
     }

@@ -97,7 +97,7 @@ pub(crate) struct Decoder {
     registry: Option<Registry>,
     topic: String,
     budget: Budget,
-    /// The lookups that are due, each with whether its id is likely, and the number of records that need it.
+    /// The pending lookups. Each has a flag for a likely id, and the number of records that need the schema.
     wanted: BTreeMap<Lookup, (bool, usize)>,
     /// The time of decoding since the last pause.
     busy: Duration,
@@ -142,7 +142,7 @@ impl Decoder {
         wanted.sort_by_key(|(_, need)| Reverse(*need));
 
         for (index, (lookup, (is_likely, _))) in wanted.into_iter().enumerate() {
-            // The first lookup always counts, so that the repetitions end.
+            // The first lookup always uses up budget, so that the caller's loop of decoding and fetching ends.
             if index > 0 && registry.cached(&lookup).is_some() {
                 continue;
             }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::visit::{Visit, missing};
 
 const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
-/// Time limit for a request without which there is no page.
+/// Time limit for a request that a page cannot be shown without.
 const READ_TIME: Duration = Duration::from_secs(5);
 const TOPICS_PER_REQUEST: usize = 1000;
 /// A longer subject is not shown.

@@ -53,9 +53,9 @@ pub struct Activity {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SchemaRegistry {
-    /// Whether it has read its topic to the end once.
+    /// Whether the registry has read its topic to the end once.
     pub is_loaded: bool,
-    /// Why it cannot read its topic now.
+    /// Why the registry cannot read its topic now.
     pub failure: Option<String>,
     /// Why its topic could lose schemas, or has unreadable ones. The registry then serves only reads.
     pub unfitness: Option<String>,

@@ -2,7 +2,8 @@
 //!
 //! * An ACL that would reach a topic of this cluster's own is narrowed to one literal ACL for each mirrored topic. Groups and
 //!   transactional ids cannot be told apart in this way, so theirs are held back. `mirror.acl.include` lifts both precautions.
-//! * A topic keeps its permissions from the end of its cut-over on. The copy of a deleted topic keeps the ACLs that close it.
+//! * A topic's ACLs stop following the source when its cut-over ends.
+//!   The copy of a deleted topic keeps the ACLs that restrict it.
 //! * No ALLOW is copied without the DENYs that restrict it.
 //! * A DENY of Write to everybody that appears after the copy of a topic has begun is the fence of the cut-over, and is not copied.
 
@@ -72,9 +73,9 @@ pub fn described(resources: &[DescribeAclsResource]) -> Result<Vec<Acl>, String>
     Ok(acls)
 }
 
-/// Decides about all ACLs of the source. Fails if a DENY cannot be stored here, because the others would then open too much.
+/// Decides which ACLs of the source to copy. Fails if a DENY cannot be stored here, because the other ACLs would allow too much.
 pub fn decide(source: &[Acl], settings: &Settings, here: &Here<'_>) -> Result<Wanted, String> {
-    // An operation that this release does not know is none that a client can do here.
+    // Clients here cannot perform an operation that this release does not know, so its ACLs are skipped.
     let known = source.iter().filter(|acl| COPIED_TYPES.contains(&acl.resource_type));
     let (allows, denies): (Vec<&Acl>, Vec<&Acl>) =
         known.filter(|acl| acl.operation != AclOperation::Unknown).partition(|acl| acl.permission == Permission::Allow);
@@ -157,7 +158,8 @@ impl Wanted {
         check_count(self.acls.len())
     }
 
-    /// A topic gets such a DENY when it is created, and keeps it until one of the clusters removes it.
+    /// Copies a DENY of Write to everybody that is older than the copy.
+    /// A topic gets it at creation, and keeps it until one of the clusters removes it.
     fn add_if_older_than_the_copy(&mut self, acl: &Acl, here: &Here<'_>) {
         for topic in covered(acl, &here.mirrored) {
             let literal = narrowed(acl, topic);
@@ -280,7 +282,7 @@ mod tests {
         assert_eq!(check(&source, "", &here, &narrow), 3);
         assert_eq!(check(&source, "mirror.acl.include=*", &here, &wide), 0);
 
-        // The ACLs were there before the own topic.
+        // The ACLs existed before this cluster's own topic did.
         let present = acls(&wide);
         assert_eq!(check(&source, "", &Here { acls: present.iter().collect(), ..here }, &wide), 0);
     }

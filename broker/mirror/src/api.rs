@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// The API key.
 pub const KEY: i16 = 0x4D43;
-/// How long the end of a source's partition must stand still before a cut-over.
+/// How long the end offset of a source partition must stay unchanged before a cut-over.
 pub const QUIET_MS: i64 = 10_000;
 
 /// What an operator asks for. It may hold passwords, so there is no `Debug`.
@@ -38,7 +38,7 @@ pub enum Request {
 /// A change of mirrored topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Holds the copy, and the log start with it.
+    /// Pauses the copy. The log start offset stops following the source too.
     Pause,
     /// Goes on after a pause, a failure, or a cut-over that has not reached `End`.
     Resume,
@@ -82,7 +82,7 @@ pub struct Mirror {
     pub missing_users: Vec<String>,
 }
 
-/// Something that keeps a mirror from its work, other than a failed topic.
+/// A problem that hinders a mirror, other than a failed topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Trouble {
@@ -90,7 +90,7 @@ pub struct Trouble {
     pub topic: Option<String>,
     /// The group that it concerns.
     pub group: Option<String>,
-    /// The cause, and what cures it.
+    /// The cause, and how to fix it.
     pub message: String,
 }
 
@@ -107,7 +107,7 @@ pub enum State {
     Stopping,
     /// It is an ordinary topic.
     Stopped,
-    /// The source does not continue the copy.
+    /// The source's log no longer continues the copied log.
     Failed,
 }
 
@@ -162,13 +162,13 @@ pub struct Partition {
 pub struct Progress {
     /// The high watermark here.
     pub end: i64,
-    /// The last high watermark that the source has named, however long ago.
+    /// The last high watermark that the source has reported, however long ago.
     pub source_end: Option<i64>,
     /// How many offsets the source is ahead. It is unknown unless the source has answered recently.
     pub lag_records: Option<i64>,
     /// How long ago the source had the end that the copy has reached.
     pub lag_ms: Option<i64>,
-    /// For how long the source's answers have named the same end.
+    /// For how long the source has reported the same high watermark.
     pub quiet_ms: Option<i64>,
     /// The transactions that are open in the copy.
     pub open_transactions: Vec<Transaction>,
@@ -176,7 +176,7 @@ pub struct Progress {
     pub aborted_transactions: Vec<Transaction>,
     /// How many offsets the source has beyond the stop offset.
     pub late_records: Option<i64>,
-    /// Why the copy does not go on, or what threatens it.
+    /// Why the copy makes no progress, or why it may soon fail.
     pub trouble: Option<String>,
 }
 
@@ -204,8 +204,8 @@ pub struct Group {
     pub has_members: bool,
     /// In how many partitions its offset here is below the one at the source.
     pub partitions_behind: usize,
-    /// In how many it is above: the group has read here, or was reset at the source.
+    /// In how many partitions its offset here is above the source's: the group has read here, or was reset at the source.
     pub partitions_ahead: usize,
-    /// How long ago the source named its offsets.
+    /// How long ago the source reported the group's offsets.
     pub age_ms: i64,
 }

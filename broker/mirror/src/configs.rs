@@ -45,7 +45,7 @@ pub const IF_SET: [&str; 13] = [
 ];
 /// Without these, this cluster's defaults would remove records after the cut-over.
 const REQUIRED: [&str; 2] = ["cleanup.policy", "retention.ms"];
-/// Kafka 3 takes smaller segments.
+/// The smallest `segment.bytes` here. Kafka 3 accepts smaller values.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
 const NO_LIMIT: &str = "9223372036854775807";
 const CURE: &str = "add it to mirror.topic.properties.exclude to use this cluster's default";

@@ -32,15 +32,15 @@ use routing::{Routing, Verdict};
 const PAUSE_MIN_MS: i64 = 50;
 /// The longest such pause, and the pause between questions after the stop.
 const PAUSE_MAX_MS: i64 = 3_000;
-/// How many empty answers to probes show a gap before the source's end.
+/// How many empty answers to probes prove a gap before the source's end.
 const PROOFS: u8 = 3;
 
 /// Both clocks of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
-    /// It never falls.
+    /// The monotonic clock.
     pub steady_ms: i64,
-    /// Other nodes understand it.
+    /// The wall clock, which is comparable between nodes.
     pub wall_ms: Timestamp,
 }
 
@@ -94,7 +94,7 @@ pub struct Fetch {
     pub compares: bool,
     /// Whether the source has more records for us.
     pub is_behind: bool,
-    /// Whether the fetch needs a request in which only probes take part, so that an empty answer has a meaning.
+    /// Whether the fetch must go into a request with only probes, so that other partitions cannot cause an empty answer.
     pub is_probe: bool,
 }
 
@@ -108,11 +108,11 @@ pub struct PartitionCopy {
     routing: Routing,
     /// The source's leadership that is known to continue our log.
     checked: Option<Route>,
-    /// Where this copy has left the log end.
+    /// The log end offset as this copy last left it.
     end: Offset,
     /// Whether the log may still begin anywhere.
     is_new: bool,
-    /// The source's epoch of a batch, and the offset behind that batch.
+    /// The source's leader epoch of a batch, and the offset after that batch.
     last_epoch: Option<(LeaderEpoch, Offset)>,
     /// The log start to follow.
     source_start: Offset,
@@ -125,7 +125,7 @@ pub struct PartitionCopy {
     trouble: Option<String>,
     reports_at_ms: i64,
     has_warned: bool,
-    /// Whether the source's records behind the stop offset are a copy of ours. `None` until it has some.
+    /// Whether the source's records after the stop offset are a copy of ours. `None` until the source has such records.
     is_followed_back: Option<bool>,
     open_transactions: Vec<Transaction>,
     aborted_transactions: Vec<Transaction>,
@@ -137,7 +137,7 @@ enum Phase {
     Fetching,
     /// Asks for the source's bounds. `refused` is the offset that was out of range.
     Locating { refused: Option<Offset> },
-    /// The source's log starts here, behind our end. Its first batch may begin earlier.
+    /// The source's log starts at this offset, above our log end offset. Its first batch may begin earlier.
     Skipping(Offset),
     /// The source continues the log, and the metadata must say so before the first append.
     Joined,
@@ -145,11 +145,11 @@ enum Phase {
     Complete(Offset),
     /// This leadership appends no more, and the log ends here.
     Closed(Offset),
-    /// With the reason, until the controller has it.
+    /// The copy has failed for this reason. The phase lasts until the controller has stored the failure.
     Failed(String),
 }
 
-/// The source names the end `source_end`, and sends nothing for `offset`.
+/// A possible gap: the source reports the end `source_end`, but sends no records for `offset`.
 #[derive(Debug, Clone, Copy)]
 struct Gap {
     offset: Offset,
@@ -216,7 +216,7 @@ impl PartitionCopy {
         if identity(&before) != identity(&terms) || !goes_on {
             self.restart();
         } else if before.state != terms.state && self.is_ending() {
-            // The broker that answers may have lost its leadership, and then its end stands still.
+            // The broker that answers may have lost its leadership, and then its high watermark no longer moves.
             self.routing.forget_route();
             self.step += 1;
         }
@@ -235,7 +235,7 @@ impl PartitionCopy {
         self.routing.last_leader().filter(|_| self.needs_source())
     }
 
-    /// Whether the copy waits for the source's Metadata. `None` if it has nothing to ask, or rests.
+    /// Whether the copy waits for the source's Metadata. `None` if the copy has nothing to ask, or is backing off.
     pub fn need(&self, now: Now) -> Option<Need> {
         if !self.needs_source() || now.steady_ms < self.rests_until_ms {
             return None;
@@ -346,13 +346,13 @@ impl PartitionCopy {
         self.trouble = Some(trouble);
     }
 
-    /// Up to where the source has nothing that the log lacks.
+    /// The offset below which our log has every record of the source.
     fn complete_up_to(&self, local: Local) -> Offset {
         let gap = self.gap.filter(|gap| gap.offset == local.end && gap.proofs >= PROOFS);
         gap.map_or(local.end, |gap| gap.source_end)
     }
 
-    /// The same for what is committed.
+    /// The offset below which every record of the source is committed here.
     fn committed_up_to(&self, local: Local) -> Offset {
         if local.high_watermark < local.end { local.high_watermark } else { self.complete_up_to(local) }
     }

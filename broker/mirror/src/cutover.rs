@@ -109,7 +109,7 @@ pub fn ending(topics: &[Topic]) -> Step {
 fn quiet_since_stop(progress: &Progress, early_quiet_ms: &mut Option<i64>) -> Option<i64> {
     let quiet_ms = progress.quiet_ms?;
     let early = early_quiet_ms.get_or_insert(quiet_ms);
-    // The end has moved, or a new leader counts.
+    // The source's end has moved, or a new leader has restarted the quiet time.
     if quiet_ms < *early {
         *early = 0;
     }

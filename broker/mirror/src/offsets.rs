@@ -34,7 +34,7 @@ pub struct SourceOffset {
     pub offset: Offset,
     /// An epoch of the source's partition, or -1.
     pub leader_epoch: LeaderEpoch,
-    /// What the client has noted.
+    /// The metadata that the client has committed with the offset.
     pub metadata: Arc<str>,
 }
 
@@ -48,7 +48,7 @@ pub struct End {
 }
 
 impl End {
-    /// `source_topic_id` is the id that the source has named after it named the offsets.
+    /// `source_topic_id` must have been read from the source after the group offsets.
     pub fn new(
         topic: &MirroredTopic,
         partition: MirroredPartition,
@@ -72,7 +72,7 @@ pub struct Step {
     pub offset: Option<Offset>,
     /// The epoch to store with it.
     pub leader_epoch: LeaderEpoch,
-    /// What the client has noted.
+    /// The metadata that the client has committed with the offset.
     pub metadata: Arc<str>,
     /// Whether it may take the place of a client's commit, or of no offset.
     pub overrides: bool,
@@ -111,7 +111,7 @@ pub struct Watch {
 #[derive(Debug)]
 struct Seen {
     offset: Offset,
-    /// Whether the group here has yet to get it.
+    /// Whether this offset still has to be copied to the group here.
     is_due: bool,
 }
 

@@ -23,12 +23,12 @@ impl Patterns {
         Self::new(&items(list))
     }
 
-    /// Whether a pattern matches. A pattern that takes too many steps does not.
+    /// Whether a pattern matches. A pattern that takes too many steps counts as not matching.
     pub fn includes(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| pattern.matches(name).unwrap_or(false))
     }
 
-    /// Whether a pattern matches. A pattern that takes too many steps does.
+    /// Whether a pattern matches. A pattern that takes too many steps counts as matching.
     pub fn excludes(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| pattern.matches(name).unwrap_or(true))
     }

@@ -8,7 +8,7 @@ use milena_metadata::mirror::MirrorConfig;
 /// The keys that name a file on the operator's machine. The command sends its contents, so that no broker needs the file.
 pub const FILE_KEYS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
 
-/// Begins the contents of a file, in the place of its path.
+/// The prefix of a value that has a file's contents instead of its path.
 const EMBEDDED: &str = "base64:";
 
 /// The keys whose values are shown. Any other key may hold a secret, also one with a mistake in its name.

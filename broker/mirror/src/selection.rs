@@ -12,7 +12,7 @@ use crate::settings::Settings;
 #[derive(Debug)]
 pub struct Selection<'a> {
     settings: &'a Settings,
-    /// Each with whether it includes.
+    /// The patterns of each rule, and whether the rule includes or excludes.
     rules: Vec<(Patterns, bool)>,
 }
 

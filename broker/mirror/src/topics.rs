@@ -73,7 +73,7 @@ impl Standing {
 /// What to do about a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing. Leaders fail a topic that the source has created again.
+    /// Nothing. If the source has recreated the topic, the partition leaders mark it as failed.
     Leave,
     /// Create it with its configs.
     Create,

@@ -32,7 +32,7 @@ pub enum Finding {
 pub struct Bounds {
     /// At the source.
     pub source: Range<i64>,
-    /// Here. They were read before those of the source, so they cannot be higher without a fault.
+    /// The bounds of the copy. They were read before those of the source, so they cannot be higher without a fault.
     pub copy: Range<i64>,
 }
 
@@ -42,7 +42,7 @@ impl Bounds {
         self.copy.start < self.source.start || self.copy.end < self.source.end
     }
 
-    /// Takes newer bounds of the copy, as far as they approach those of the source. Returns whether they do.
+    /// Moves the copy's bounds forward to newer values, but not beyond those of the source. Returns whether they have moved.
     pub fn advance(&mut self, copy: Range<i64>) -> bool {
         let before = self.copy.clone();
         self.copy.start = copy.start.min(self.source.start).max(before.start);

@@ -7,7 +7,7 @@ use milena_schema::Json;
 use crate::members::{member, set};
 use crate::response::Response;
 
-/// A property that holds the number of its version. `0` asks the registry to fill it in.
+/// The metadata property that holds the schema's version number. `0` asks the registry to fill it in.
 const VERSION: &str = "confluent:version";
 const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 /// The first kind and the first mode are the defaults.
@@ -94,19 +94,19 @@ impl Contract {
         Self { metadata: merged(self.metadata, upper.metadata), rule_set: merged(self.rule_set, upper.rule_set) }
     }
 
-    /// Drops a part that is empty. A client sends one in order not to inherit that part.
+    /// Drops empty metadata or an empty rule set. A client sends an empty part to avoid inheriting that part.
     pub(crate) fn without_empty_parts(self) -> Self {
         let has_content = |part: &Json| pruned(part).is_some();
         Self { metadata: self.metadata.filter(has_content), rule_set: self.rule_set.filter(has_content) }
     }
 
-    /// Whether a client that asks for this contract means `stored`.
+    /// Whether `stored` matches this requested contract. The version number is compared only if the request has one.
     pub(crate) fn finds(&self, stored: &Self) -> bool {
         let unnumbered = |contract: &Self| contract.clone().with_version(None).canonical();
         self.version().is_none_or(|version| stored.version() == Some(version)) && unnumbered(self) == unnumbered(stored)
     }
 
-    /// The same for all spellings.
+    /// A form that is equal for all spellings of this contract.
     pub(crate) fn canonical(&self) -> Self {
         let mut rule_set = self.rule_set.clone();
         if let Some(Json::Object(lists)) = &mut rule_set {
@@ -124,7 +124,7 @@ impl Contract {
         Self { metadata: self.metadata.as_ref().and_then(pruned), rule_set: rule_set.as_ref().and_then(pruned) }
     }
 
-    /// Its share of a GUID: the bytes that Confluent's Java client hashes.
+    /// The contract's part of a GUID: the bytes that Confluent's Java client hashes.
     pub(crate) fn hashed(&self) -> String {
         let mut out = String::new();
         let canonical = self.canonical();

@@ -81,7 +81,7 @@ impl Definition {
         self.schema_type == other.schema_type && targets(self) == targets(other)
     }
 
-    /// As Confluent's Java client computes it.
+    /// The GUID, as Confluent's Java client computes it.
     pub(crate) fn guid(&self) -> Digest {
         let mut hash = Md5::new_with_prefix(&self.text);
         for link in &self.references {
@@ -107,13 +107,13 @@ impl Link {
         object([("name", name.as_str().into()), ("subject", subject.as_str().into()), ("version", number(*version))])
     }
 
-    /// The version that it names in a schema of the subject `parent`.
+    /// The version that this reference names, when a schema of the subject `parent` has the reference.
     pub(crate) fn target(&self, parent: &str) -> Place {
         (subject::qualified(&self.subject, subject::context(parent)), self.version)
     }
 }
 
-/// A number, which Java also reads from a string.
+/// Reads an integer. As in Java, a string of digits is accepted too.
 pub(crate) fn integer(value: &Json) -> Option<i32> {
     value.as_number().or_else(|| value.as_str()?.parse().ok())
 }
@@ -122,7 +122,7 @@ pub(crate) fn digest(text: &str) -> Digest {
     Md5::digest(text).into()
 }
 
-/// In the form of a UUID.
+/// Prints a digest in the form of a UUID.
 pub(crate) fn digest_text(digest: Digest) -> Json {
     let hex = format!("{:032x}", u128::from_be_bytes(digest));
     Json::String([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))

@@ -1,7 +1,8 @@
 //! The schema registry: the records of its topic, the image that they make, and the answers of the REST API.
 //!
 //! [`Image::apply`] takes the records in the order of the log. [`Image::answer`] changes nothing: it returns a response, and the
-//! records that must be committed before the response leaves. One id never names two schemas. `docs/schemas-api.md` has the formats.
+//! records that must be committed before the response is sent.
+//! One id never names two schemas. `docs/schemas-api.md` has the formats.
 
 mod answer;
 mod contract;

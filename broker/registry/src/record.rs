@@ -12,7 +12,7 @@ use crate::words::Words;
 /// A key, and a value or a tombstone.
 pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// Begins the subject of a NOOP record that reserves an id.
+/// The prefix of the subject in a NOOP record that reserves an id.
 const RESERVED: &str = "__milena_id_";
 const KNOWN_MEMBERS: [&str; 9] =
     ["subject", "version", "id", "schemaType", "references", "metadata", "ruleSet", "schema", "deleted"];
@@ -20,7 +20,7 @@ const KNOWN_MEMBERS: [&str; 9] =
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
     Schema(Place),
-    /// Of a subject or a context.
+    /// The config or the mode of a subject or a context.
     Setting(Kind, String),
     /// Deletes the versions up to a number softly.
     DeleteSubject(String),
@@ -95,7 +95,7 @@ pub(crate) struct Version {
     /// Orders the versions as their last records are ordered in the log.
     pub(crate) position: u64,
     pub(crate) words: Words,
-    /// Known once the text has been parsed.
+    /// The digests, set once the text has been parsed.
     pub(crate) prints: OnceLock<Prints>,
 }
 

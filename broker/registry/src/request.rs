@@ -14,7 +14,7 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, Clone)]
 pub struct Request {
     pub(crate) route: Route,
-    /// From a path that begins with `/contexts/NAME`.
+    /// The context, if the path begins with `/contexts/NAME`.
     pub(crate) context: Option<String>,
     query: Vec<(String, String)>,
 }
@@ -49,7 +49,7 @@ pub(crate) enum Route {
     Register(String, Offer),
     /// A version, or the whole subject.
     Delete(String, Option<Which>),
-    /// Of a subject or a context.
+    /// Reads the config or the mode of a subject or a context.
     GetSetting(Kind, String),
     PutSetting(Kind, String, Json),
     DeleteSetting(Kind, String),
@@ -72,7 +72,7 @@ pub(crate) enum Read {
     Referrers(Which),
     WithMetadata,
     LookUp(Offer),
-    /// With one version, or with those that the level names.
+    /// Checks compatibility with one version, or with the versions that the level selects.
     Compatibility(Option<Which>, Offer),
 }
 
@@ -114,7 +114,7 @@ impl Request {
         Ok(Self { route, context, query })
     }
 
-    /// The caller needs all of them. There is at least one.
+    /// The permissions that the caller needs, all of them. There is at least one.
     pub fn needs(&self) -> Vec<Need> {
         let topic = |subject: &str| subject::topic(subject).to_owned();
         let alter = |scope: &str| {
@@ -145,7 +145,7 @@ impl Request {
         }
     }
 
-    /// Whether its outcome can have records. Registering a known schema has none, and succeeds in a read-only registry too.
+    /// Whether the request can write records. Registering a known schema writes none, and succeeds in a read-only registry too.
     pub fn is_write(&self) -> bool {
         matches!(
             self.route,
@@ -165,7 +165,7 @@ impl Request {
         self.parameters(name).next()
     }
 
-    /// Python's client writes `True`.
+    /// Whether a query flag is `true`, in any case: Python's client writes `True`.
     pub(crate) fn has(&self, flag: &str) -> bool {
         self.parameter(flag).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }

@@ -1,4 +1,4 @@
-//! Responses, and the errors that several routes share. Clients branch on the codes, and some on the words.
+//! Responses, and the errors that several routes share. Clients depend on the error codes, and some on the message texts.
 
 use std::fmt::Display;
 

@@ -2,9 +2,9 @@
 //!
 //! Here a context is written as the prefix of its subjects, `:.name:`, and the default context as the empty string.
 
-/// Its settings apply to all contexts.
+/// The context whose settings apply to all contexts.
 pub(crate) const GLOBAL: &str = ":.__GLOBAL:";
-/// Stands for all contexts in front of a prefix.
+/// At the start of a subject prefix, matches every context.
 pub(crate) const ANY_CONTEXT: &str = ":*:";
 const NAME_BYTES_MAX: usize = 4096;
 
@@ -66,7 +66,7 @@ pub(crate) fn is_valid(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control) && !is_reserved && qualified(name, "") == name
 }
 
-/// The topic whose ACLs apply. It keeps the context, so that a right in one context opens no other.
+/// The topic whose ACLs apply. The name keeps the context, so that an ACL for one context grants nothing in another.
 pub(crate) fn topic(subject: &str) -> &str {
     let topic = subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key"));
     topic.filter(|topic| !topic.is_empty()).unwrap_or(subject)

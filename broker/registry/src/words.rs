@@ -13,7 +13,7 @@ const OPTIONAL: &str = "type namespace order ascending aliases doc null true fal
 pub(crate) struct Words([u64; 8]);
 
 impl Words {
-    /// For a text that hides its words.
+    /// All bits set, for a text whose words cannot be read.
     pub(crate) const ALL: Self = Self([u64::MAX; 8]);
 
     pub(crate) fn of(text: &str) -> Self {
@@ -36,13 +36,13 @@ impl Words {
         Self(bits)
     }
 
-    /// The words that every spelling has, judged by two of them.
+    /// The words that every spelling of a schema must have, estimated from two spellings.
     pub(crate) fn required(one: Self, other: Self) -> Self {
         let optional = Self::of(OPTIONAL);
         Self(array::from_fn(|index| one.0[index] & other.0[index] & !optional.0[index]))
     }
 
-    /// How many further words these have, if they have all that are required.
+    /// The number of words in addition to `required`. `None` if a required word is missing.
     pub(crate) fn beyond(&self, required: &Self) -> Option<u32> {
         let pairs = self.0.iter().zip(required.0);
         pairs.map(|(own, required)| (own & required == required).then(|| (own ^ required).count_ones())).sum()

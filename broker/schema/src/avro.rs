@@ -64,7 +64,7 @@ struct Types(BTreeMap<Arc<str>, Definition>);
 #[derive(Debug, Clone)]
 struct Definition {
     node: Arc<Node>,
-    /// It is the outermost type of a referenced schema, so the text only names it.
+    /// Whether this is the outermost type of a referenced schema. The text then has only the type's name.
     is_referenced: bool,
 }
 
@@ -134,7 +134,7 @@ struct Field {
 #[derive(Debug, Default)]
 struct Notes {
     doc: Option<String>,
-    /// Those of a type are full names.
+    /// The aliases of a type are full names.
     aliases: Vec<String>,
     properties: Vec<(String, Json)>,
 }
@@ -149,7 +149,7 @@ fn clipped(text: &str) -> String {
     text.char_indices().nth(100).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
 
-/// The work that is left. Its unit is about one byte of memory.
+/// The remaining work limit. One unit is about one byte of memory.
 struct Budget(usize);
 
 impl Budget {
@@ -169,7 +169,7 @@ impl Budget {
 /// Why a value does not fit its type.
 #[derive(Debug)]
 struct Fault {
-    /// From the inside out.
+    /// The path to the value, innermost step first.
     path: Vec<String>,
     message: String,
 }

@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 
 use crate::Error;
 
-/// Maximum depth of arrays and objects. Whatever builds a value keeps to it, so that walking one needs little stack.
+/// Maximum depth of arrays and objects. All code that builds a value respects this limit, so that walking one needs little stack.
 pub const DEPTH_MAX: usize = 128;
 
 /// A JSON value. `Display` prints it without white space, and the alternate form with indentation.
@@ -153,7 +153,7 @@ fn is_special(byte: u8) -> bool {
     byte < b' ' || byte == b'"' || byte == b'\\'
 }
 
-/// Its errors say what was expected at `at`.
+/// A JSON parser. Its errors say what was expected at `at`.
 struct Parser<'a> {
     text: &'a str,
     at: usize,

@@ -58,7 +58,7 @@ pub enum Origin {
     NewWithAnyDefaults,
     /// As `NewWithAnyDefaults`, and an Avro name may have any characters.
     NewWithAnyNames,
-    /// A registry has it already, so its names and defaults may be invalid.
+    /// The schema is already in a registry, so its names and defaults may be invalid.
     Stored,
 }
 
@@ -67,7 +67,7 @@ pub enum Origin {
 pub struct Reference {
     /// An Avro type, an import path or a `$ref`.
     pub name: String,
-    /// It has its own references.
+    /// The referenced schema, parsed with its own references.
     pub schema: Arc<Schema>,
 }
 
@@ -78,7 +78,7 @@ pub struct Incompatibility {
     pub rule: &'static str,
     /// The field, such as `Order.address.zip`.
     pub path: String,
-    /// What is wrong and what cures it. It calls the two schemas "the reader" and "the writer".
+    /// What is wrong and how to fix it. The message calls the two schemas "the reader" and "the writer".
     pub message: String,
 }
 

@@ -48,7 +48,8 @@ impl Schema {
             None => parser::parse(text)?,
         };
 
-        // Karapace ignores the names of references. So in a stored schema, one that no import names stands for an unknown import.
+        // Karapace ignores the names of references.
+        // So in a stored schema, an unknown import resolves to a reference whose name matches no import.
         let paths: BTreeSet<&str> = file.imports.iter().map(|import| &*import.path).collect();
         let mut spare = references.iter().filter_map(|one| match &one.schema.0 {
             Parsed::Protobuf(schema) if origin == Origin::Stored && !paths.contains(&*one.name) => Some(&schema.0),

@@ -47,7 +47,7 @@ pub(crate) fn is_fit(topic: &CreatableTopic) -> bool {
         && policies.all(|config| is_compact(config.value.as_deref()))
 }
 
-/// Fills in what a request for the topic leaves open.
+/// Sets the registry's defaults for everything that a request to create the topic does not specify.
 pub fn complete(node: &ReplicaNode, topic: &mut CreatableTopic) {
     let image = node.image();
     if topic.assignments.is_empty() && topic.num_partitions == -1 {

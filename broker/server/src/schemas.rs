@@ -32,7 +32,7 @@ use api::{Answer, Question};
 pub use api::{Failure, Position};
 pub use batches::{Batches, Replayed};
 
-/// Time limit for a question that waits for no append.
+/// Time limit for every request other than an append.
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// Time limit for an append.
 const APPEND_TIMEOUT: Duration = leader::COMMIT_TIMEOUT.saturating_add(TIMEOUT);
@@ -42,7 +42,7 @@ const APPEND_TIMEOUT: Duration = leader::COMMIT_TIMEOUT.saturating_add(TIMEOUT);
 pub enum Read {
     /// The topic does not exist.
     NoTopic,
-    /// The log no longer has what was read before: the topic is another one, or has lost records.
+    /// The log no longer has what was read before: the topic was recreated, or has lost records.
     Diverged,
     /// The next committed batches, which may be none.
     Batches(Batches),
@@ -127,7 +127,7 @@ pub async fn create_topic(node: &Node) -> Result<(), Failure> {
     created.map_err(|reason| Failure::passing(format!("the topic cannot be created: {reason}")))
 }
 
-/// Why the topic could lose schemas, and the cure. `None` if it is fit or does not exist.
+/// Why the topic could lose schemas, and how to fix that. `None` if the topic is suitable or does not exist.
 pub fn unfitness(node: &Node) -> Option<String> {
     let (image, name) = (node.image(), node.config.schema_topic());
     let partitions = image.topics.by_name(name)?.partition_count();
@@ -198,7 +198,7 @@ fn leader_of(node: &Node) -> Result<i32, Failure> {
     leader.ok_or_else(|| Failure::passing(format!("the partition {name}-0 has no leader")))
 }
 
-/// Asks the broker that `find` names. Gives up when it names another one, because a broker that hangs never answers.
+/// Asks the broker that `find` returns. Gives up when `find` returns another broker, because a broker that hangs never answers.
 async fn ask(
     node: &Node,
     find: impl Fn() -> Result<i32, Failure> + Send + Sync,

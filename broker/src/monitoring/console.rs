@@ -123,7 +123,7 @@ fn registry_keys(config: &ServerConfig) -> BTreeMap<String, String> {
     keys.filter_map(|(key, value)| Some((key.strip_prefix("console.")?.to_owned(), value.clone()))).collect()
 }
 
-/// The keys of a client for this node's registry, if it has one. Such a client has no login but that of its user.
+/// The client keys for this node's own registry, if the node has one. That client logs in only as the console's user.
 fn own_registry_keys(
     config: &ServerConfig,
     advertised_host: &str,

@@ -11,7 +11,7 @@ use milena_schema::Schema;
 use super::{Found, Lookup, RegistryError};
 
 const ENTRIES_MAX: usize = 2_000;
-/// Maximum size of the texts of all schemas. A single schema may have more.
+/// Maximum total size of the cached schema texts. A single schema may exceed this limit.
 const TEXT_BYTES_MAX: usize = 4 << 20;
 /// How long no schema is requested after the registry has failed.
 const OUTAGE_TIME: Duration = Duration::from_secs(5);

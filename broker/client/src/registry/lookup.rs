@@ -19,7 +19,7 @@ pub struct Lookup {
     pub id: SchemaId,
     /// The subject that probably has the schema. A registry with contexts needs it.
     pub subject: String,
-    /// Whether the bytes may as well be a plain number. A schema that only other topics use then counts as unknown.
+    /// Whether the bytes could also be a plain number. If so, a schema that only other topics use counts as unknown.
     pub is_doubtful: bool,
 }
 
@@ -68,7 +68,7 @@ pub fn escaped(subject: &str) -> String {
 }
 
 /// The topic whose ACLs apply to a subject: `T` for `T-key` and `T-value`, and otherwise the subject's name.
-/// It keeps the context, as the broker's registry does, so that a right in one context opens no other.
+/// The name keeps the context, as in the broker's registry, so that an ACL for one context grants nothing in another.
 pub fn topic_of(subject: &str) -> &str {
     subject.strip_suffix("-key").or_else(|| subject.strip_suffix("-value")).unwrap_or(subject)
 }

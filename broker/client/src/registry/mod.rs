@@ -178,7 +178,7 @@ impl Registry {
         }
     }
 
-    /// Tries each address once, until one answers without a fault of its own. Blocks.
+    /// Tries each address once, until one answers with a status below 500. Blocks.
     fn send(&self, method: &str, path: &str, body: Option<&str>, bytes_max: u64) -> Result<Json, RegistryError> {
         let Servers { rest, urls, first, .. } = &*self.servers;
         let authorization = self.login.as_ref().map(|login| login.authorization.as_str());

@@ -1,4 +1,4 @@
-//! The fields of the form for a record that choose schemas, and the encoding of its JSON. No schema is registered.
+//! The schema fields of the form that produces a record, and the encoding of the record's JSON. No schema is registered.
 
 use std::time::Duration;
 
@@ -104,7 +104,7 @@ impl Encoding {
     }
 }
 
-/// Returns the subject if it exists. A form that was sent has its own values, so it gets an empty string.
+/// Returns the subject if it exists. Returns an empty string for a submitted form, which has its own values.
 async fn suggest(visit: &Visit<'_>, subject: String) -> Result<String, Error> {
     if visit.is_post() {
         return Ok(String::new());
@@ -149,7 +149,7 @@ impl Choice {
 
 struct Encoded {
     id: i32,
-    /// Older registries have none.
+    /// `None` with older registries, which have no GUIDs.
     guid: Option<Uuid>,
     format: Format,
     payload: Vec<u8>,

@@ -118,7 +118,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(still(visit, &title, html! { (heading(Some((&above, name)), &title, html! {})) (view::card("", detail)) }))
 }
 
-/// A registry finds the versions of an id. For a GUID the link leads to the subjects of the topic.
+/// Links to the versions that have the schema's id. For a GUID, links to the subjects of the topic.
 fn schema_link(visit: &Visit<'_>, reading: &Reading) -> Option<String> {
     (reading.basis == Basis::Schema).then(|| match reading.id {
         SchemaId::Id(id) => link("subjects", &[("schema", &id.to_string())]),

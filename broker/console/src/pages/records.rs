@@ -135,7 +135,7 @@ impl Page {
         left.extend(query.failures.keys().filter_map(|index| Some((*index, unread(index)?))));
         failures.append(&mut query.failures);
 
-        // The script replaces the notes with those of the next page, so the link keeps this one.
+        // The script replaces the notes with those of the next page, so the link to that page carries the `undecoded` note.
         let earlier = || visit.fields.get("undecoded").map(|_| "search again from the start".to_owned());
         let undecoded = decoder.problem.or_else(earlier);
         let mark = if undecoded.is_some() { "1" } else { "" };
@@ -314,7 +314,7 @@ fn write_line(lines: &mut String, Entry { partition, record, marker, outcome }: 
     lines.push_str("]}\n");
 }
 
-/// The fields of a line for a key or a value with a schema. The export has no guess except JSON behind an id.
+/// The export's fields for a key or a value with a schema. The only guess that is exported is JSON that follows an id.
 fn schema_fields(name: &str, Reading { id, content, basis }: &Reading) -> Option<String> {
     let (suffix, json) = match (content, basis) {
         (Some((_, json)), Basis::Schema) | (Some((Format::Json, json)), _) => ("Json", json.clone()),

@@ -29,14 +29,14 @@ enum Mood {
     Well,
     Silent,
     Redirecting,
-    /// It refuses every request, and repeats the credentials.
+    /// The mock refuses every request, and repeats the credentials in its answer.
     Echoing,
 }
 
 /// A registry with the [`versions`].
 struct Mock {
     server: Server,
-    /// Its mood, and the paths of all requests.
+    /// How the mock answers, and the paths of all requests.
     state: Arc<Mutex<(Mood, Vec<String>)>>,
 }
 

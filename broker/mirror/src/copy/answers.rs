@@ -31,7 +31,7 @@ pub enum Answer {
         /// Whether the answer has no records of any partition, and no quota has held it back.
         is_idle: bool,
     },
-    /// Its log shares no more than the offsets below this one with `last_fetched_epoch`.
+    /// The source's log matches `last_fetched_epoch` at most below this offset.
     Diverging(Offset),
     /// The answer to ListOffsets. A new leader refuses that until its high watermark is as high as any earlier one (KIP-207).
     Bounds {
@@ -39,7 +39,7 @@ pub enum Answer {
         start: Offset,
         /// Its high watermark.
         end: Offset,
-        /// Its log end offset, if it was asked and has told.
+        /// Its log end offset, if that was requested and returned.
         log_end: Option<Offset>,
     },
     /// An error code.
@@ -142,7 +142,7 @@ impl PartitionCopy {
         }
         match batches.first() {
             Some(theirs) => self.compare(served, theirs, last_batch)?,
-            // Compaction has removed the batch, and everything behind it.
+            // Compaction has removed the batch, and everything after it.
             None if is_exhausted => self.checked = Some(ask.route),
             None => {}
         }
@@ -168,7 +168,7 @@ impl PartitionCopy {
             return Ok(());
         }
 
-        // An epoch from an earlier answer says more: the next fetch shows whether the source still has that history.
+        // Keep an epoch from an earlier answer: with it, the next fetch shows whether the source still has that history.
         if theirs.end() == end && self.last_epoch.is_none_or(|(_, known)| known != end) {
             self.last_epoch = theirs.epoch();
         }
@@ -244,8 +244,8 @@ impl PartitionCopy {
         }
     }
 
-    /// Notes an answer without records below the source's end. The source may also be reading its tier, or have no room left in
-    /// the answer. A compacted topic has no tier, and an idle answer has room.
+    /// Counts an answer without records below the source's end, and returns whether a gap is proven. An answer is also empty if
+    /// the source reads its tier or has no room left. So only idle answers for a compacted topic, which has no tier, count.
     fn proves_gap(&mut self, served: &Served<'_>) -> bool {
         let &Served { fetch, end, is_idle, now, .. } = served;
         if self.terms.delete_retention_ms.is_none() {
@@ -308,13 +308,13 @@ impl PartitionCopy {
                 self.start_over(reason, now);
             }
         } else if let Some(offset) = refused.filter(|offset| *offset >= start) {
-            // This is also the answer to an epoch that the source does not know.
+            // The source also refuses the offset if it does not know `last_fetched_epoch`.
             self.last_epoch = None;
             self.start_over(format!("the source has the offset {offset}, but does not serve it"), now);
         } else if start > local.end {
             self.enter(Phase::Skipping(start));
         } else if refused.is_some() {
-            // The source has deleted the batch to compare, and nothing behind it.
+            // The source has deleted the batch to compare, but nothing after it.
             self.checked = Some(ask.route);
         } else if !self.may_end_at(end, ask, local) {
             self.rests_until_ms = now.steady_ms + PAUSE_MIN_MS;

@@ -130,7 +130,7 @@ impl<'a> Batch<'a> {
         self.bytes().len()
     }
 
-    /// The offset behind it.
+    /// The offset after the batch.
     pub(super) fn end(&self) -> Offset {
         self.header().next_offset()
     }
@@ -139,7 +139,7 @@ impl<'a> Batch<'a> {
         self.header().max_timestamp
     }
 
-    /// Its leader epoch if it has one, and the offset behind it.
+    /// The batch's leader epoch if it has one, and the offset after the batch.
     pub(super) fn epoch(&self) -> Option<(LeaderEpoch, Offset)> {
         let header = self.header();
         (header.leader_epoch >= 0).then_some((header.leader_epoch, header.next_offset()))

@@ -11,7 +11,7 @@ use crate::api::{Progress, Transaction};
 const REPORT_MIN_MS: i64 = 1_000;
 /// The longest pause between two reports of `Reached`.
 const REPORT_MAX_MS: i64 = 3_600_000;
-/// A copy that is less behind gets no warning, however short `delete.retention.ms` is.
+/// A copy with less lag than this gets no warning, however short `delete.retention.ms` is.
 const WARNING_MIN_MS: i64 = 2_000;
 
 /// Work on our own log.
@@ -43,7 +43,8 @@ impl PartitionCopy {
         self.lag.on_committed(self.committed_up_to(local), local.high_watermark);
         let start = self.source_start.min(local.high_watermark);
         if start > local.start {
-            // The next answer names it again. So a start that cannot move does not hold up the end.
+            // The next answer reports the log start again.
+            // Clearing it keeps a log start that cannot move from blocking the cut-over.
             if start == self.source_start {
                 self.source_start = 0;
             }
@@ -81,13 +82,13 @@ impl PartitionCopy {
         self.trouble = Some(format!("this broker cannot follow the source's log start: {error}"));
     }
 
-    /// Whether to list the open transactions again.
+    /// Whether the caller should list the open transactions again.
     pub fn lists_transactions(&self, local: Local) -> bool {
         let is_copy = self.terms.stored.stop_offset.is_none();
         is_copy && (local.has_open_transaction || !self.open_transactions.is_empty())
     }
 
-    /// Takes that list.
+    /// Stores the list of open transactions.
     pub fn on_open_transactions(&mut self, open: Vec<Transaction>) {
         self.open_transactions = open;
     }
@@ -97,7 +98,7 @@ impl PartitionCopy {
         self.aborted_transactions.extend_from_slice(aborted);
     }
 
-    /// What to tell the controller now. It comes again later, until the metadata has it.
+    /// What to report to the controller now. The finding is returned again later, until the metadata has it.
     pub fn finding(&mut self, local: Local, now: Now) -> Option<Finding> {
         if now.steady_ms < self.reports_at_ms || self.terms.stored.stop_offset.is_some() {
             return None;
@@ -124,18 +125,18 @@ impl PartitionCopy {
         Some(finding)
     }
 
-    /// Whether the source has records behind the stop offset, and it is not known yet whether it mirrors them from here.
+    /// Whether the source has records after the stop offset, and it is not known yet whether it mirrors them from this cluster.
     pub fn asks_who_wrote(&self, now: Now) -> bool {
         let behind_stop = self.terms.stored.stop_offset.zip(self.lag.recent_end(now));
         self.is_followed_back.is_none() && behind_stop.is_some_and(|(stop_offset, end)| end > stop_offset)
     }
 
-    /// Takes the answer to that.
+    /// Stores whether the source mirrors those records from this cluster.
     pub fn on_followed_back(&mut self, is_followed_back: bool) {
         (self.is_followed_back, self.has_warned) = (Some(is_followed_back), false);
     }
 
-    /// What has become worth a warning.
+    /// The next warning to log, if any.
     pub fn notice(&mut self, local: Local, now: Now) -> Option<Notice> {
         let notice = match self.is_followed_back {
             Some(false) => Some(Notice::LateRecords),
@@ -183,7 +184,7 @@ impl PartitionCopy {
         }
     }
 
-    /// How far the copy is behind and `delete.retention.ms`, if half of that has passed.
+    /// The copy's lag and `delete.retention.ms`, if the lag has reached half of that time.
     fn threat(&self, local: Local, now: Now) -> Option<(i64, i64)> {
         let retention_ms = self.terms.delete_retention_ms?;
         let behind_ms = now.wall_ms.saturating_sub(self.reached(local)?.at_ms);

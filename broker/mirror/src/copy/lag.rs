@@ -1,13 +1,13 @@
-//! The ends that the source has named, and how old the newest one is that the copy has reached.
+//! Tracks the end offsets that the source has reported, and the age of the newest one that the copy has reached.
 
 use milena_metadata::mirror::Reached;
 use milena_protocol::Offset;
 
 use super::Now;
 
-/// How long an answer tells the source's end.
+/// How long a reported end offset counts as current.
 const RECENT_MS: i64 = 10_000;
-/// Maximum ends that wait for the copy.
+/// Maximum number of remembered end offsets that the copy has not reached.
 const AHEAD_MAX: usize = 32;
 
 #[derive(Debug, Default)]

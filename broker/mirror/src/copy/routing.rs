@@ -1,6 +1,7 @@
 //! Which broker of the source leads a partition, and whether its topic is still the one that we follow.
 //!
-//! One broker's Metadata may be old, or empty after a start. So bad news counts only when it has lasted, and all brokers agree.
+//! One broker's Metadata may be stale, or empty after a start.
+//! So a listing fails the copy only if it persists and all brokers agree.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, errors, kafka_uuid};
 use uuid::Uuid;
 
-/// How long bad news must last.
+/// How long a listing must persist before it fails the copy.
 const DOUBT_MS: i64 = 5_000;
 
 /// One leadership of a partition at the source.
@@ -38,11 +39,11 @@ pub enum Listing {
 /// Whose Metadata a copy waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
-    /// It has a route.
+    /// The copy has a route, and needs no Metadata.
     Nothing,
-    /// That of one broker.
+    /// The Metadata of one broker.
     AnyBroker,
-    /// That of every broker that answers.
+    /// The Metadata of every broker that answers.
     AllBrokers,
 }
 

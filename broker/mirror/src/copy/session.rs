@@ -25,7 +25,7 @@ const LAST_EPOCH_VERSION: i16 = 12;
 const PARTITION_BYTES_MIN: i32 = (1 << 20) + 4096;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
-/// The replica id to which ListOffsets names the log end offset. It needs only a consumer's rights.
+/// The replica id for which ListOffsets returns the log end offset. It needs only a consumer's permissions.
 const DEBUGGING: BrokerId = BrokerId(-2);
 
 /// The question of one partition.
@@ -169,7 +169,7 @@ impl Session {
         let rows = response.responses.iter().flat_map(|topic| &topic.partitions);
         let has_records = rows.filter_map(|row| row.records.as_ref()).any(|records| !records.is_empty());
         let is_idle = !has_records && response.throttle_time_ms <= 0;
-        // A quota empties the answer, and so does a session that has ended.
+        // An answer also omits partitions when a quota throttles it, or when the session has ended.
         let omits_only_the_unchanged =
             response.session_id != 0 && (response.throttle_time_ms <= 0 || !response.responses.is_empty());
 

@@ -49,7 +49,7 @@ impl Call<'_> {
         Err(Response::error(409, 409, message))
     }
 
-    /// The problems with the newest version that has any.
+    /// The incompatibilities with the newest version that is incompatible.
     fn problems(&self, subject: &str, new: &Schema, contract: &Contract, only: Option<&Version>) -> Vec<String> {
         let level = self.level(subject);
         if level == Level::None {
@@ -98,7 +98,7 @@ impl Call<'_> {
 
 fn in_words(problem: &Incompatibility, lead: &str, [reader, writer]: [&str; 2], level: Level) -> String {
     let Incompatibility { rule, path, message } = problem;
-    // Without its first letter, the pattern also matches at the start of a sentence.
+    // The patterns omit the first letter, so that they match both "the" and "The".
     let message = message
         .replace("he reader", &format!("he {reader} schema"))
         .replace("he writer", &format!("he {writer} schema"));

@@ -1,4 +1,5 @@
-//! Deletes versions, subjects and contexts. A soft deletion hides a version, but its id still works. Only then can it be permanent.
+//! Deletes versions, subjects and contexts.
+//! A soft deletion hides a version, but its id still works. A permanent deletion requires a soft deletion first.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +63,7 @@ impl Call<'_> {
             let settings = kinds.flat_map(|kind| self.image.records(&Key::Setting(kind, subject.to_owned()), None));
             versions.iter().flat_map(|version| self.erased(version)).chain(settings).collect()
         } else if self.image.stored_numbers(subject).count() > self.image.versions(subject).count() {
-            // An earlier DELETE_SUBJECT record may be what keeps cleared versions away, so it must not be replaced.
+            // An earlier DELETE_SUBJECT record must not be replaced: without it, cleared versions could return.
             versions.iter().flat_map(|version| self.hidden(version)).collect()
         } else {
             let value = object([("subject", subject.into()), ("version", number(last.number()))]);
@@ -102,7 +103,7 @@ impl Call<'_> {
     fn check_deletable(&self, versions: &[&Version]) -> Result<(), Response> {
         let places: BTreeSet<_> = versions.iter().map(|version| &version.place).collect();
         for version in versions {
-            // A softly deleted schema is still served by id, so its references must not go for good.
+            // A soft-deleted schema is still served by id, so its references must not be deleted permanently.
             let mut referrers =
                 self.image.referrers(&version.place).filter(|referrer| !places.contains(&referrer.place));
             if referrers.any(|referrer| version.is_deleted || !referrer.is_deleted) {
@@ -119,7 +120,7 @@ impl Call<'_> {
         self.image.records(&Key::Schema(version.place.clone()), Some(&version.to_value(true)))
     }
 
-    /// The id is reserved before its version goes.
+    /// The records that delete a version permanently: first the reservation of its id, then the tombstone.
     fn erased(&self, version: &Version) -> Vec<Record> {
         let named = self.image.named(version.context(), version.id).unwrap_or(version);
         let fingerprint = self.image.fingerprint(named.subject(), &named.definition);

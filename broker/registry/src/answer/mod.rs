@@ -18,7 +18,7 @@ use crate::subject;
 
 /// What an answer depends on, besides the image.
 pub struct Settings<'a> {
-    /// The level where no record sets one.
+    /// The compatibility level that applies if no CONFIG record sets one.
     pub compatibility: Level,
     /// Why nothing may be written. A request that needs a record is refused with this reason.
     pub read_only: Option<String>,
@@ -29,7 +29,7 @@ pub struct Settings<'a> {
 /// The result of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// It leaves only after the records are committed.
+    /// The caller must send the response only after the records are committed.
     pub response: Response,
     /// Keys and values. They must be appended as one batch, at the log end that the image has reached.
     pub records: Vec<(Vec<u8>, Option<Vec<u8>>)>,

@@ -138,7 +138,8 @@ impl<'a> Call<'a> {
         Ok(definition)
     }
 
-    /// A client that sends a descriptor caches the answer, and later reads it as a descriptor.
+    /// Whether to answer with a Protobuf descriptor.
+    /// A client that sends a descriptor caches the answer, and later reads it as one.
     fn wants_serialized(&self) -> bool {
         match (self.request.parameter("format"), &self.request.route) {
             (None, Route::Register(_, offer) | Route::Read(_, Read::LookUp(offer))) => offer.definition.is_serialized(),
@@ -150,7 +151,8 @@ impl<'a> Call<'a> {
         Ok(object([("guid", digest_text(version.guid))].into_iter().chain(self.shown(version)?.members())))
     }
 
-    /// The version of `subject` that has this id. A consumer does not know the producer's context, so a plain name is tried in all.
+    /// The version of `subject` that has this id.
+    /// A consumer does not know the producer's context, so a subject without a context is searched in all contexts.
     fn with_id(&self, subject: &str, id: i32) -> Option<&'a Version> {
         let find = |subject: &str| self.newest(subject, true).find(|version| version.id == id);
         if subject::is_context(subject) {

@@ -45,7 +45,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The version that already is what the client registers.
+    /// The existing version that matches the schema that the client registers.
     fn known(&self, sought: &Sought<'_>, id: Option<i32>, number: Option<i32>) -> Option<&'a Version> {
         let versions: Vec<&Version> = self
             .newest(sought.subject, false)
@@ -58,7 +58,7 @@ impl<'a> Call<'a> {
         is_taken_as_given.then(|| find(&sought.definition.contract)).flatten().or_else(|| find(&self.completed(sought)))
     }
 
-    /// The client's metadata and rules, or those of the latest version, between the configured defaults and overrides.
+    /// Merges metadata and rules: first the configured defaults, then the client's (or the latest version's), then the overrides.
     pub(super) fn completed(&self, sought: &Sought<'_>) -> Contract {
         let given = &sought.definition.contract;
         let latest = self.newest(sought.subject, false).next();
@@ -92,7 +92,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Keeps the text as it is, so that the GUID stays too.
+    /// Imports a schema with a given id. The text normally stays unchanged, so that the GUID stays the same.
     fn import(&self, sought: &Sought<'_>, id: i32, number: Option<i32>) -> Decision {
         let (subject, context) = (sought.subject, subject::context(sought.subject));
         let place = (subject.to_owned(), number.map_or_else(|| self.next_number(subject), Ok)?);

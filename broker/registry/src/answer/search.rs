@@ -1,4 +1,4 @@
-//! Finds the stored version that a client's schema is a spelling of.
+//! Finds the stored version that has the same schema as a client's request, even if the texts differ.
 //!
 //! Another registry may have printed the stored text, so both are parsed and printed here before they are compared.
 
@@ -21,9 +21,9 @@ const CANDIDATES_MAX: usize = 64;
 /// A client's schema for one subject.
 pub(super) struct Sought<'a> {
     pub(super) subject: &'a str,
-    /// With the client's text and contract.
+    /// The definition with the client's text, metadata and rules.
     pub(super) definition: Definition,
-    /// A text that cannot be parsed still finds itself.
+    /// The result of parsing. A text that cannot be parsed still matches an identical stored text.
     pub(super) parsed: Result<(Schema, Prints), Response>,
     pub(super) normalize: bool,
 }
@@ -33,7 +33,7 @@ pub(super) struct Sought<'a> {
 pub(super) enum Likeness {
     Text,
     Printed,
-    /// The stored one has lost the order of its keys: Karapace sorts them.
+    /// The texts differ only in that the stored one has sorted keys, as Karapace writes them.
     Sorted,
     Normalized,
 }
@@ -43,7 +43,7 @@ impl Sought<'_> {
         self.parsed.as_ref().map(|(schema, _)| schema).map_err(Response::clone)
     }
 
-    /// The least likeness at which a registration adds nothing.
+    /// The loosest match at which a registration reuses a stored version.
     pub(super) fn likeness(&self) -> Likeness {
         if self.normalize { Likeness::Normalized } else { Likeness::Sorted }
     }
@@ -53,7 +53,7 @@ impl<'a> Call<'a> {
     pub(super) fn sought<'s>(&self, subject: &'s str, offer: &Offer) -> Result<Sought<'s>, Response> {
         let mut definition = offer.definition.clone();
         if definition.text.trim().is_empty() {
-            // New metadata or rules alone apply to the latest schema.
+            // A request with only metadata or rules applies them to the latest schema.
             let latest = self.newest(subject, false).next().filter(|_| !definition.contract.is_absent());
             let latest = latest.ok_or_else(|| Response::error(422, 42201, "Empty schema"))?;
             definition = Definition { contract: definition.contract, ..latest.definition.clone() };
@@ -77,7 +77,8 @@ impl<'a> Call<'a> {
         self.image.parse(sought.subject, &sought.definition, origin).map_err(Response::invalid_schema)
     }
 
-    /// A failed lookup stops a producer, so it takes any spelling, and a client need not repeat metadata and rules.
+    /// Looks a schema up in a subject.
+    /// A failed lookup stops a producer, so any spelling matches, and the client need not repeat metadata and rules.
     pub(super) fn look_up(&self, subject: &str, offer: &Offer) -> Result<&'a Version, Response> {
         let with_deleted = self.request.has("deleted");
         self.version(subject, Which::Latest, with_deleted)?;
@@ -92,7 +93,8 @@ impl<'a> Call<'a> {
         found.ok_or_else(|| sought.schema().err().unwrap_or_else(Response::no_schema))
     }
 
-    /// The first of the versions that are most alike. A producer never gets an id that names another schema.
+    /// The first of the best-matching versions.
+    /// Skips versions whose id names another schema, so that no producer gets such an id.
     pub(super) fn find(
         &self,
         sought: &Sought<'_>,
@@ -111,7 +113,7 @@ impl<'a> Call<'a> {
         degrees.find_map(|degree| fitting.iter().find(|version| self.is_alike(sought, version, degree)).copied())
     }
 
-    /// The version of the context whose id a new version shares. `new` is what would be stored otherwise.
+    /// Finds a version in the same context whose id the new version can share. `new` is the definition to store otherwise.
     pub(super) fn find_in_context(&self, sought: &Sought<'_>, new: &Definition) -> Option<&'a Version> {
         let required = Words::required(new.words(), sought.definition.words());
         let (context, contract) = (subject::context(sought.subject), new.contract.canonical());

@@ -12,11 +12,11 @@ use crate::subject::{self, GLOBAL};
 
 pub(super) const READWRITE: &str = "READWRITE";
 pub(super) const IMPORT: &str = "IMPORT";
-/// As the mode of a context, it overrides the modes of its subjects.
+/// A mode that, when set on a context, overrides the modes of the context's subjects.
 const READONLY_OVERRIDE: &str = "READONLY_OVERRIDE";
 const LEVEL: &str = "compatibilityLevel";
 const CONTRACTS: [[&str; 2]; 2] = [["defaultMetadata", "defaultRuleSet"], ["overrideMetadata", "overrideRuleSet"]];
-/// Members of a stored config that are no settings.
+/// Members of a stored config that are not settings.
 const BOOKKEEPING: [&str; 3] = ["subject", "offset", "ts"];
 
 impl<'a> Call<'a> {
@@ -56,7 +56,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The subject that a name stands for. An alias opens nothing that is closed to the caller.
+    /// Resolves an alias. Fails if the caller may not describe the subject that the alias names.
     pub(super) fn behind_alias(&self, name: &str) -> Result<String, Response> {
         let alias = self.image.setting(Kind::Config, name).and_then(|config| config.get("alias")?.as_str());
         let Some(alias) = alias.filter(|alias| !alias.is_empty()) else { return Ok(name.to_owned()) };
@@ -101,7 +101,7 @@ impl<'a> Call<'a> {
         Ok((object(echo), self.image.records(&Key::Setting(kind, scope.to_owned()), Some(&value))))
     }
 
-    /// Answers with what was set before.
+    /// Deletes a config or a mode, and answers with its previous value.
     pub(super) fn delete_setting(&self, kind: Kind, scope: &str) -> Decision {
         if kind == Kind::Config {
             self.check_writable(scope)?;

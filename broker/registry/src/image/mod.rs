@@ -1,4 +1,4 @@
-//! The state that the records make. Compaction does not change it.
+//! The registry's state, built from the records of its topic. Compaction does not change this state.
 //!
 //! Applying a record parses no schema. An id names the schema of its first version in the log. An id without a version stays
 //! reserved for its schema by a record of its own.
@@ -33,7 +33,7 @@ pub struct Image {
     referrers: BTreeSet<(Place, Place)>,
     /// The fingerprints of the schemas of deleted ids.
     reserved: BTreeMap<Id, Digest>,
-    /// Reserved ids that have no record yet, so that compaction could erase them.
+    /// Reserved ids that have no reservation record yet. Compaction could erase all traces of them.
     unsaved: BTreeSet<Id>,
     /// Ids whose versions have had different texts.
     doubtful: BTreeSet<Id>,
@@ -84,7 +84,7 @@ impl Image {
         }
     }
 
-    /// Takes time in proportion to the number of versions.
+    /// Returns the counts. Takes time in proportion to the number of versions.
     pub fn notes(&self) -> Notes {
         let mut subjects: Vec<&str> = self.all().filter(|version| !version.is_deleted).map(Version::subject).collect();
         subjects.dedup();
@@ -124,7 +124,8 @@ impl Image {
         match key {
             Key::Schema(place) => {
                 let Some(version) = Version::read(place.clone(), &value) else {
-                    // Compaction will remove the version that this record hides, and the record may have an id of its own.
+                    // Reserve two ids: that of the version that this unreadable record replaces in compaction, and
+                    // the record's own.
                     self.reserve_id_of(&place);
                     self.reserve(
                         (subject::context(&place.0).to_owned(), integer(value.get("id")?)?),
@@ -214,7 +215,7 @@ impl Image {
     }
 }
 
-/// What decisions read. Versions include the softly deleted ones, and are ordered by subject and number.
+/// Queries for deciding requests. Versions include the soft-deleted ones, and are ordered by subject and number.
 impl Image {
     pub(crate) fn all(&self) -> impl Iterator<Item = &Version> {
         self.versions.values()
@@ -248,7 +249,7 @@ impl Image {
         self.uses(context, id).next()
     }
 
-    /// Whether the version's id names its schema.
+    /// Whether the version's id names this version's schema, and not a conflicting one.
     pub(crate) fn owns_id(&self, version: &Version) -> bool {
         !self.doubtful.contains(&(version.context().to_owned(), version.id))
             || self.named(version.context(), version.id).is_some_and(|first| self.is_same(first, version))
@@ -289,7 +290,7 @@ impl Image {
         contexts
     }
 
-    /// The numbers of a subject's SCHEMA records, also of those that make no version.
+    /// The version numbers of a subject's SCHEMA records, including records that are unreadable or cleared.
     pub(crate) fn stored_numbers<'a>(&'a self, subject: &str) -> impl DoubleEndedIterator<Item = i32> + use<'a> {
         let key = |number| Key::Schema((subject.to_owned(), number));
         let keys = self.spellings.range(key(i32::MIN)..=key(i32::MAX));
@@ -308,7 +309,8 @@ impl Image {
         self.reserved.get(&(context.to_owned(), id)).copied()
     }
 
-    /// Recognises a schema after its deletion. It covers the ids of the references, because their versions can be given out again.
+    /// A digest that identifies a schema after its deletion.
+    /// It includes the ids of the references, because their version numbers can be reused.
     pub(crate) fn fingerprint(&self, subject: &str, definition: &Definition) -> Digest {
         let targets = definition.references.iter().map(|link| self.version(&link.target(subject)));
         let ids = targets.map(|target| target.map_or(Json::Null, |target| i64::from(target.id).into()));
@@ -316,7 +318,7 @@ impl Image {
         digest(&object(definition.members().into_iter().chain([("ids", Json::Array(ids.collect()))])).to_string())
     }
 
-    /// A record for each spelling of the key. One that was left out would come back after compaction.
+    /// One record for each spelling of the key. The old value of an omitted spelling would return after compaction.
     pub(crate) fn records(&self, key: &Key, value: Option<&Json>) -> Vec<Record> {
         let spellings = self.spellings.get(key).cloned().unwrap_or_else(|| vec![key.to_bytes()]);
         spellings.into_iter().map(|key| (key, value.map(|value| value.to_string().into_bytes()))).collect()
@@ -327,7 +329,7 @@ impl Image {
         self.records(&Key::Reserved(context, id), Some(&value))
     }
 
-    /// The records that keep the ids reserved that another registry has deleted, the highest first.
+    /// The reservation records for ids that another registry has deleted, the highest id first.
     pub(crate) fn missing_reservations(&self, now_ms: i64) -> Vec<Record> {
         let ids = self.unsaved.iter().rev().take(RESERVATIONS_MAX);
         ids.flat_map(|id| self.reservation(id.clone(), self.reserved(&id.0, id.1).unwrap_or_default(), now_ms))

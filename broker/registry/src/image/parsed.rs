@@ -15,10 +15,10 @@ const DEPTH_MAX: usize = 64;
 /// Maximum size of the texts that one schema refers to, also through others.
 const REFERRED_BYTES_MAX: usize = 8 << 20;
 const CACHED_BYTES_MAX: usize = 8 << 20;
-/// What a parsed schema counts for, besides its texts.
+/// The size that the cache counts for each parsed schema, in addition to its texts.
 const OVERHEAD_BYTES: usize = 4096;
 
-/// It is emptied when it is full.
+/// Parsed schemas. The cache is emptied when it is full.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     schemas: BTreeMap<Place, Arc<Schema>>,
@@ -28,13 +28,13 @@ pub(super) struct Cache {
 /// Everything that one schema refers to.
 #[derive(Default)]
 struct Referred<'a> {
-    /// Each version follows its own references.
+    /// The referenced versions. Each comes after the versions that it refers to.
     order: Vec<&'a Version>,
     sizes: BTreeMap<&'a Place, Size>,
     bytes: usize,
 }
 
-/// Of a schema with its references.
+/// The depth and the size of a schema with its references.
 #[derive(Clone, Copy)]
 struct Size {
     depth: usize,
@@ -125,7 +125,7 @@ impl Image {
         version: &Version,
         parse: impl FnOnce() -> Result<(Schema, Size), String>,
     ) -> Result<Arc<Schema>, String> {
-        // A version that is not committed yet may lose its place to another schema.
+        // An uncommitted version is not cached, because another schema may still get its subject and number.
         if !self.version(&version.place).is_some_and(|stored| std::ptr::eq(stored, version)) {
             return parse().map(|(schema, _)| Arc::new(schema));
         }
@@ -150,7 +150,7 @@ impl Prints {
     }
 }
 
-/// `schemas` has all references.
+/// Parses one definition. `schemas` must contain all its references.
 fn parse_with(
     subject: &str,
     definition: &Definition,

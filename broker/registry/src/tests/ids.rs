@@ -20,7 +20,7 @@ fn steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
 #[derive(Default)]
 struct Model {
     registry: Registry,
-    /// The schemas that an id of a context may name. It is one, once the id has been served.
+    /// The schemas that an id of a context may name. Once the id has been served, only one remains.
     meanings: BTreeMap<(&'static str, i32), BTreeSet<String>>,
 }
 

@@ -51,10 +51,10 @@ enum Cause {
     Inside(usize),
 }
 
-/// Each cause has its step of the path.
+/// The causes of a failure, each with the path step that leads to it.
 type Causes = Vec<(String, Cause)>;
 
-/// An error ends the whole comparison.
+/// The state of one comparison. An `Err` from a method ends the whole comparison.
 struct Comparison<'a> {
     readers: &'a Types,
     writers: &'a Types,
@@ -204,7 +204,7 @@ impl Comparison<'_> {
         }))
     }
 
-    /// Namespaces count only in aliases.
+    /// Whether the names differ and no alias matches. Namespaces are compared only for aliases.
     fn is_renamed(&mut self, reader: &Node, writer: &Node) -> Result<bool, Incompatibility> {
         self.spend(reader.notes.aliases.len())?;
         let has_alias = can_alias(reader, writer) && reader.notes.aliases.iter().any(|alias| *alias == writer.name);
@@ -226,7 +226,7 @@ fn rule(rule: &'static str, message: String) -> (String, Cause) {
     (String::new(), Cause::Rule(rule, message))
 }
 
-/// The same kind, or a promotion.
+/// Whether both types have the same kind, or the writer's kind can be promoted to the reader's.
 fn is_alike(reader: &Kind, writer: &Kind) -> bool {
     mem::discriminant(reader) == mem::discriminant(writer)
         || matches!(

@@ -1,7 +1,7 @@
 //! JSON as Avro's binary encoding.
 //!
-//! The whole value is read in the form that `decode` makes, or else in Avro's JSON encoding. A value that fits both is read in
-//! the first, so its bytes are base64. A missing field gets its default.
+//! The whole value is read in the form that `decode` produces, or else in Avro's JSON encoding.
+//! If both fit, the first form applies, in which bytes are base64. A missing field gets its default.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ struct Encoder<'a> {
     types: &'a Types,
     out: Vec<u8>,
     budget: Budget,
-    /// The value is meant as Avro's JSON encoding.
+    /// Whether the value has union wrappers, and so is meant as Avro's JSON encoding.
     has_wrappers: bool,
 }
 
@@ -193,7 +193,7 @@ fn bytes(node: &Node, value: &Json, form: Form, size: Option<usize>) -> Option<V
         (Json::String(text), None) if form == Form::Readable => BASE64_STANDARD.decode(text).ok(),
         (Json::String(text), logical) if form != Form::Readable => {
             let bytes: Option<Vec<u8>> = text.chars().map(|char| u8::try_from(char).ok()).collect();
-            // A decimal in quotes that is too long or too precise must not pass for its characters.
+            // A quoted decimal that is too long or too precise must not be encoded as the bytes of its characters.
             let is_decimal = matches!(logical, Some(Logical::Decimal { .. }))
                 && form == Form::Avro
                 && text.len() > 2
@@ -204,7 +204,7 @@ fn bytes(node: &Node, value: &Json, form: Form, size: Option<usize>) -> Option<V
     }
 }
 
-/// Of the branches that take a value, the one with the lowest rank changes it least.
+/// Ranks a union's branch for a value. Among the branches that accept the value, the lowest rank changes it least.
 fn rank(branch: &Node, value: &Json) -> u8 {
     match (&branch.kind, branch.logical) {
         (Kind::Record { fields, .. }, _) if value.as_object().is_some_and(|members| members.len() == fields.len()) => 0,

@@ -9,15 +9,15 @@ use super::Kind;
 use crate::Json;
 use crate::wire::SchemaId;
 
-/// Converting a decimal takes quadratic time.
+/// Maximum size of a decimal, because converting one takes quadratic time.
 const DECIMAL_BYTES_MAX: usize = 128;
-/// So many digits always fit into `DECIMAL_BYTES_MAX`.
+/// A decimal with this many digits always fits into `DECIMAL_BYTES_MAX`.
 const DECIMAL_DIGITS_MAX: usize = 300;
 const DURATION_KEYS: [&str; 3] = ["months", "days", "milliseconds"];
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const DAY_SECONDS: i64 = 86_400;
 
-/// A time has the number of digits in its fraction of a second.
+/// A logical type. Times and timestamps hold the number of digits in their fraction of a second.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Logical {
     Date,
@@ -137,7 +137,7 @@ impl Logical {
     }
 }
 
-/// In the last of so many digits of a second.
+/// The nanoseconds in one unit of a time with `digits` fractional digits.
 fn nanoseconds(digits: usize) -> i128 {
     10_i128.pow(9 - digits as u32)
 }
@@ -175,7 +175,7 @@ fn decimal_text(bytes: &[u8], scale: usize) -> String {
     reversed.into_iter().rev().collect()
 }
 
-/// The fewest bytes. `None` if the number has too many digits.
+/// Encodes a decimal in as few bytes as possible. `None` if the number has too many digits.
 fn decimal_bytes(text: &str, precision: usize, scale: usize) -> Option<Vec<u8>> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));

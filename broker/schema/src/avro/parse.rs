@@ -10,11 +10,11 @@ use super::{Budget, Definition, Field, Kind, Logical, Node, Notes, Schema, Types
 use crate::json::DEPTH_MAX;
 use crate::{Json, Origin, Parsed, Reference};
 
-/// For full names, the types of references, and the check of defaults.
+/// Work limit for building full names, adding the types of references, and checking defaults.
 const BUDGET: usize = 16 << 20;
 const NAME_BYTES_MAX: usize = 1_000;
 
-/// Keys that are no properties.
+/// The keys of a type that are not custom properties.
 const TYPE_KEYS: [&str; 10] =
     ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "items", "values", "size"];
 const FIELD_KEYS: [&str; 6] = ["type", "name", "doc", "aliases", "default", "order"];
@@ -37,7 +37,8 @@ pub(super) fn schema(text: &str, references: &[Reference], origin: Origin) -> Re
     }
 
     let text = print::text(&root, &types, Style::Plain)?;
-    // The text defines a type where it is first used. There it can be too deep, lack a type without a namespace, or misread an invalid name.
+    // The printed text defines each type at its first use, so parse it again. At that place a definition can be
+    // nested too deep, a type without a namespace can be unreachable, or an invalid name can be misread.
     let may_differ = origin == Origin::NewWithAnyNames || !awaited.is_empty() || !references.is_empty();
     if origin != Origin::Stored && may_differ {
         schema(&text, references, Origin::Stored)

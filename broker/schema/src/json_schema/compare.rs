@@ -50,20 +50,20 @@ struct Comparison<'a> {
     writer: &'a [Node],
     is_lenient: bool,
     validator: Validator<'a>,
-    /// A question in progress counts as passed, which ends the recursion of recursive schemas.
+    /// The result of each question. A question in progress counts as passed, which ends the recursion of recursive schemas.
     verdicts: BTreeMap<Question, Vec<Incompatibility>>,
-    /// The passed questions in their order. If one fails after all, the later ones may have relied on it.
+    /// The passed questions in order. If one of them turns out to fail, later ones may have relied on it.
     passed: Vec<Question>,
 }
 
 /// What is known of a writer's value.
 #[derive(Clone)]
 struct Facts<'a> {
-    /// It matches all of these nodes.
+    /// The value matches all of these nodes.
     ids: BTreeSet<Id>,
     rules: Vec<&'a Rule>,
     types: Types,
-    /// Its place in the writer's union. The reader's branch in that place is tried first.
+    /// The index of the value's branch in the writer's union. The reader's branch with that index is tried first.
     branch: usize,
 }
 
@@ -96,7 +96,7 @@ impl<'a> Facts<'a> {
         self.types & concerned.reduce(|all, types| all | types).filter(|_| !is_declared).unwrap_or(ALL_TYPES)
     }
 
-    /// The steps of one look at all rules.
+    /// The cost, in steps, of one pass over all rules.
     fn steps(&self) -> usize {
         let steps = |rule: &&Rule| match rule {
             Rule::Union(ids) => 1 + ids.len() / 8,
@@ -212,7 +212,8 @@ impl<'a> Comparison<'a> {
         Ok(problems)
     }
 
-    /// Whether no union or a single one decides. That saves trying all combinations of branches.
+    /// Whether the rule holds without splitting any union, or after splitting only one.
+    /// This avoids trying all combinations of branches.
     fn holds_early(
         &mut self,
         reader: Id,
@@ -321,7 +322,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// The name and the message, if a rule that leads to no other node does not follow from the facts.
+/// The name and the message of the incompatibility, if a rule without subschemas does not follow from the facts.
 fn simple_rule(rule: &Rule, facts: &Facts<'_>) -> Option<(&'static str, String)> {
     let similar: Vec<&Rule> =
         facts.rules.iter().copied().filter(|other| discriminant(*other) == discriminant(rule)).collect();

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::{Error, Json, Parsed, REFERENCES_MAX, Reference};
 
-/// Maximum work for one schema with its references, in about the bytes that are read or kept.
+/// Maximum work for one schema with its references. One unit is about one byte that is read or kept.
 const BYTES_MAX: usize = 32 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl<'a> Documents<'a> {
         let (address, fragment) = split(target);
         let fragment = percent_decoded(fragment);
 
-        // Many schemas have an `$id` that their authors do not mean as a base, so the address as written counts too.
+        // Many schemas have an `$id` that is not meant as a base URI, so the unresolved address is tried too.
         let root = Place { value: self.roots[from.document].0, ..from };
         let as_written = if address.is_empty() { Some(root) } else { self.named(from.document, join("", address)) };
         let uri = join(&base, address);

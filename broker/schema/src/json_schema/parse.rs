@@ -63,7 +63,7 @@ struct Parser<'a> {
     waiting: VecDeque<(Id, Place<'a>)>,
     definitions: Vec<Place<'a>>,
     origin: Origin,
-    /// Whether the root leads to the waiting nodes.
+    /// Whether the nodes in `waiting` are reachable from the root.
     is_used: bool,
 }
 
@@ -269,7 +269,7 @@ impl<'a> Parser<'a> {
         let mut by_key = BTreeMap::new();
         for value in values {
             let key = key(value);
-            // Each item of an array takes a `Json` of its own.
+            // Arrays and objects cost more, because each of their items is a separate `Json`.
             let copies = if matches!(value, Json::Array(_) | Json::Object(_)) { 16 } else { 2 };
             self.documents.spend(copies * key.len() + 48)?;
             by_key.insert(key, value.clone());

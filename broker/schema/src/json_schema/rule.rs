@@ -7,7 +7,7 @@ use crate::Json;
 
 /// The index of a node.
 pub(super) type Id = usize;
-/// A value must keep all of these rules. `Type` comes first, and `Properties` last.
+/// The rules that a value must all satisfy. `Type` comes first, and `Properties` last.
 pub(super) type Node = Vec<Rule>;
 
 /// The node of the schema `true`.
@@ -44,7 +44,7 @@ pub(super) enum Rule {
 }
 
 impl Rule {
-    /// Values of other types always keep this rule.
+    /// The types that this rule applies to. Values of other types always satisfy it.
     pub(super) fn concerns(&self) -> Types {
         match self {
             Self::Limit(bound, _) => bound.concerns,
@@ -120,7 +120,7 @@ pub(super) type Types = u8;
 pub(super) const NULL: Types = 1;
 pub(super) const BOOLEAN: Types = 2;
 const INTEGER: Types = 4;
-/// The numbers that are no integers.
+/// The numbers that are not integers.
 const FRACTION: Types = 8;
 pub(super) const NUMBER: Types = INTEGER | FRACTION;
 const STRING: Types = 16;
@@ -174,7 +174,7 @@ pub(super) fn key(value: &Json) -> String {
     value.to_string()
 }
 
-/// As much of an untrusted text as a message shows.
+/// Shortens an untrusted text for a message.
 pub(super) fn short(text: &str) -> String {
     text.char_indices().nth(100).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }

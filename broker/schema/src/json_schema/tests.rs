@@ -110,7 +110,7 @@ fn the_message_about_an_open_object_names_the_field_and_the_cure() {
 
 #[test]
 fn a_verdict_that_relied_on_a_failed_assumption_is_made_again() {
-    // B passes while A is assumed to. The union then forgives that A fails.
+    // B passes on the assumption that A passes. A then fails, but the union around A still passes.
     let with = |maximum: u8| {
         schema(&format!(
             "{{'properties':{{'a':{{'anyOf':[{{'$ref':'#/$defs/A'}},{{}}]}},'b':{{'$ref':'#/$defs/B'}}}},'$defs':{{

@@ -41,7 +41,7 @@ pub(super) struct Validator<'a> {
     steps: usize,
     /// The depth of the comparison that uses this validator.
     levels: usize,
-    /// By their text, and whether they are for ASCII. `None` is a pattern that `regex` does not support.
+    /// Compiled patterns, by their text and by whether they are for ASCII. `None` is a pattern that `regex` does not support.
     patterns: BTreeMap<(&'a str, bool), Option<(Regex, usize)>>,
     /// The evaluations in progress.
     active: BTreeSet<(Id, *const Json)>,
@@ -159,7 +159,7 @@ impl<'a> Validator<'a> {
         Ok(Some(breach))
     }
 
-    /// If just one branch takes the value's type, its breach says most.
+    /// Checks a union. If no branch matches and only one allows the value's type, reports the breach of that branch.
     fn union(&mut self, nodes: &'a [Node], ids: &[Id], value: &Json, value_type: Types) -> Verdict {
         let mut nearest = Vec::new();
         for id in ids {
@@ -185,7 +185,7 @@ impl<'a> Validator<'a> {
         Ok(ALL_TYPES)
     }
 
-    /// The rules that the value alone decides.
+    /// Checks the rules that have no subschemas.
     fn reason(&mut self, rule: &'a Rule, value: &Json, value_type: Types) -> Result<Option<String>, TooComplex> {
         let reason = match (rule, value) {
             (Rule::Type(0), _) => Some("is not allowed".to_owned()),

@@ -160,7 +160,7 @@ impl Kind {
         SCALARS.iter().find(|(_, name)| *name == word).map(|(kind, _)| *kind)
     }
 
-    /// Only scalars have one.
+    /// The name of a scalar type. `None` for other types.
     pub(super) fn name(self) -> Option<&'static str> {
         SCALARS.iter().find(|(kind, _)| *kind == self).map(|(_, name)| *name)
     }

@@ -99,7 +99,7 @@ impl<'a> Comparison<'a> {
     fn types(&mut self, scope: &str, ours: Member<'a>, theirs: Member<'a>) {
         let rule = match (ours.message(), theirs.message()) {
             (Some(one), Some(other)) => {
-                // The name of an entry follows that of its field.
+                // The name of a map's entry message derives from the field's name, so it may differ.
                 let is_map = one.message.is_map_entry || other.message.is_map_entry;
                 if is_map || one.message.full_name == other.message.full_name {
                     return self.add(one, other);
@@ -107,7 +107,7 @@ impl<'a> Comparison<'a> {
                 "FIELD_NAMED_TYPE_CHANGED"
             }
             (None, None) if wire_group(ours.field.kind) != wire_group(theirs.field.kind) => "FIELD_SCALAR_KIND_CHANGED",
-            // A single field skips a packed list.
+            // A reader's field that is not repeated skips a packed list.
             (None, None) if theirs.is_packed() && !ours.field.is_repeated() => "FIELD_NUMERIC_LABEL_CHANGED",
             (None, None) => return,
             _ => "FIELD_KIND_CHANGED",
@@ -124,7 +124,8 @@ impl<'a> Comparison<'a> {
             reader.fields.iter().map(|field| (field.number, field.oneof)).collect();
         let our_oneof = |field: &Field| ours.get(&field.number).copied().flatten();
 
-        // A oneof of the writer lives on where one of its fields is, or else under its name. It may also vanish as a whole.
+        // A writer's oneof corresponds to the reader's oneof that has one of its fields, or else the same name.
+        // Removing a whole oneof is compatible.
         let by_name: BTreeMap<&str, usize> = (reader.fields.iter().filter_map(|field| field.oneof))
             .map(|index| (&*reader.oneofs[index].name, index))
             .collect();
@@ -158,7 +159,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// The types of a group read each other's data.
+/// Groups the types that can read each other's data.
 fn wire_group(kind: Kind) -> Kind {
     match kind {
         Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum => Kind::Int32,

@@ -27,7 +27,7 @@ pub(super) fn decode(unit: &Unit, payload: &[u8]) -> Result<Json, Error> {
 
 fn indexed(unit: &Unit, mut payload: &[u8]) -> Result<Json, Error> {
     let indexes = indexes(&mut payload).ok_or_else(|| Error("the record has invalid message indexes".to_owned()))?;
-    // A serializer that has only the text may not count the entries of maps.
+    // A serializer that has only the text may not count map entry messages in its indexes.
     let select = |counts_entries: bool| {
         let step = |outer: Type<'_>, position: &usize| {
             let nested = outer.message.nested.iter().map(|index| unit.message(*index));
@@ -155,7 +155,7 @@ fn guessed(raw: Raw<'_>, budget: &Budget, depth: usize) -> Option<Json> {
         Raw::Bytes(bytes) => {
             let is_text = |text: &&str| !text.contains(|char: char| char.is_control() && !char.is_ascii_whitespace());
             let text = str::from_utf8(bytes).ok().filter(is_text);
-            // The tag of the first field is often a line feed.
+            // Text that begins with a control character may be a nested message: the tag of field 1 is often a line feed.
             let is_plain = text.is_some_and(|text| !text.starts_with(char::is_control));
             let nested = if is_plain { None } else { numbered(bytes, budget, depth + 1) };
             nested.or_else(|| text.map(Json::from)).unwrap_or_else(|| Json::String(STANDARD.encode(bytes)))

@@ -92,7 +92,7 @@ fn read_message(source: &Source<'_>, is_proto3: bool) -> Result<Message, Error> 
     message.extension_ranges = source.ranges(5, 1)?;
     message.reserved = Reserved { ranges: source.ranges(9, 1)?, names: source.texts(10)? };
 
-    // The oneofs around the optional fields of proto3 are not among these.
+    // `used` excludes the synthetic oneofs around the optional fields of proto3.
     let used: BTreeSet<usize> = message.fields.iter().filter_map(|field| field.oneof).collect();
     let mut positions = Vec::new();
     for (index, oneof) in source.children(8).enumerate() {
@@ -223,7 +223,7 @@ impl<'a> Source<'a> {
         self.all(number).map(|raw| Self::new(raw.bytes()))
     }
 
-    /// `beyond` is 1 where the end is exclusive.
+    /// Reads ranges. `beyond` is 1 if the descriptor's ends are exclusive, and 0 otherwise.
     fn ranges(&self, number: i32, beyond: i32) -> Result<Vec<Range>, Error> {
         let range = |range: Self| (range.integer(1), range.integer(2).saturating_sub(beyond));
         self.children(number).map(|child| child.map(range)).collect()
@@ -393,7 +393,7 @@ impl Sink {
         }
     }
 
-    /// The names have the next number.
+    /// Writes the reserved ranges as field `number`, and the reserved names as field `number + 1`.
     fn reserved(&mut self, number: i32, reserved: &Reserved, beyond: i32) {
         self.ranges(number, &reserved.ranges, beyond);
         for name in &reserved.names {

@@ -20,7 +20,7 @@ pub(super) fn encode(unit: &Unit, value: &Json, name: Option<&str>) -> Result<Ve
             .ok_or_else(|| Error(format!("the schema has no message {name}")))?,
     };
 
-    // Messages are numbered depth first, so the way leads through the last nested one that is not behind the target.
+    // Messages are numbered depth first, so the path leads through the last nested message whose index is not above the target's.
     let (mut positions, mut scope) = (Vec::new(), 0);
     while scope != index {
         let position = messages[scope].nested.partition_point(|nested| *nested <= index) - 1;

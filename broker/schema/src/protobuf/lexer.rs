@@ -8,7 +8,7 @@ use crate::Error;
 /// Maximum number of values in the options of a file.
 const LITERALS_MAX: usize = 50_000;
 
-/// Stands at the next token, after white space and comments.
+/// A cursor at the next token, after white space and comments.
 #[derive(Clone, Copy)]
 pub(super) struct Lexer<'a> {
     text: &'a str,
@@ -33,7 +33,7 @@ impl<'a> Lexer<'a> {
         Error(format!("line {}, column {column}: {what}", before.matches('\n').count() + 1))
     }
 
-    /// A comment without an end stays, and no rule accepts it.
+    /// Skips `bytes`, and then white space and comments. An unterminated comment is not skipped, so parsing fails there.
     fn advance(&mut self, bytes: usize) {
         self.rest = &self.rest[bytes..];
         loop {
@@ -127,7 +127,7 @@ impl<'a> Lexer<'a> {
         self.rest.starts_with(['"', '\''])
     }
 
-    /// Adjacent strings are one.
+    /// Reads a string. Adjacent strings are concatenated.
     fn bytes(&mut self) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::new();
         while self.is_at_string() {

@@ -18,7 +18,7 @@ pub(super) fn resolve(unit: &mut Unit, budget: &Budget) -> Result<(), Error> {
     visit(&mut unit.file, &mut |scope, target, options| {
         all.push(is_used(options).then(|| (scope, target, mem::take(options))));
     });
-    // The built-in files end here, so that none of them needs itself.
+    // The built-in files have no options and return here, so that linking one never needs that file itself.
     if all.iter().all(Option::is_none) {
         return Ok(());
     }

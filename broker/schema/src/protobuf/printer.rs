@@ -127,7 +127,8 @@ impl<'a> Printer<'a> {
             }
         }
 
-        // The entry of a map takes a position among the nested messages. So those before it come before its field.
+        // A map's entry message has a position among the nested messages.
+        // So the messages before it are printed before the map field.
         let mut nested = message.nested.iter();
         let mut oneofs: Vec<Vec<&Field>> = vec![Vec::new(); message.oneofs.len()];
         for field in &message.fields {

@@ -8,7 +8,7 @@ use super::binary::{Kind, Raw, take_field};
 use super::tree::{Enum, Field, File, Label, Message, Symbol, join, parent};
 use crate::Error;
 
-/// What one value costs of a [`Budget`], without its bytes.
+/// The cost of one value in a [`Budget`], without its bytes.
 pub(super) const VALUE_COST: usize = 64;
 
 #[derive(Debug, Default)]
@@ -64,7 +64,7 @@ impl<'a> Type<'a> {
 pub(super) struct Member<'a> {
     pub unit: &'a Unit,
     pub field: &'a Field,
-    /// An extension has its full name.
+    /// The field's name, or the full name of an extension.
     pub name: &'a str,
 }
 
@@ -105,7 +105,8 @@ impl<'a> Member<'a> {
             && field.options.flag("packed").unwrap_or(self.unit.file.is_proto3)
     }
 
-    /// Splits what [`Context::split`] has found into values. The last of each part counts, and the parts of a message merge.
+    /// Groups what [`Context::split`] has found into values.
+    /// A field that is not repeated has one value: its last scalar counts, and the parts of a message merge.
     pub(super) fn values<'b, 'c>(self, found: &'b [Raw<'c>]) -> impl Iterator<Item = &'b [Raw<'c>]> + use<'b, 'c> {
         found.chunks(if self.field.is_repeated() { 1 } else { found.len().max(1) })
     }

@@ -145,7 +145,7 @@ fn has_ended(state: MirrorState) -> bool {
     matches!(state, MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped)
 }
 
-/// The list is only a hint, so a source that refuses it is no trouble.
+/// Reads the source's SCRAM users. The list is only a hint, so a refusal is not reported as a trouble.
 async fn learn_scram_users(link: &Link, found: &mut Found) {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
     if let Ok(answer) = link.source.ask(None, move |_| request).await {

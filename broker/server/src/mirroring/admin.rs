@@ -18,7 +18,7 @@ use super::{LOGGER, Link, RETRY, topics};
 use crate::node::Node;
 
 pub(super) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Minimum time between two looks at the metadata, which may change thousands of times a second.
+/// Minimum time between two checks of the metadata, which may change thousands of times a second.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Maximum new troubles that one round logs.
 const LOGGED_MAX: usize = 10;
@@ -128,7 +128,7 @@ struct Occasion {
 }
 
 impl Occasion {
-    /// `None` on the other brokers.
+    /// `None` unless this broker runs the rounds.
     fn of(link: &Link) -> Option<Self> {
         let image = link.node.image();
         let mirror = Arc::clone(image.mirrors.get(&link.name).filter(|_| is_in_charge(&link.node, &image))?);

@@ -28,9 +28,10 @@ use crate::node::Node;
 use fetcher::Fetchers;
 use led::Led;
 
-/// The shortest pause between two looks. Changes that arrive meanwhile share the next look, and their reports one request.
+/// The shortest pause between two looks at the partitions.
+/// Changes that arrive meanwhile share the next look and one report request.
 const LOOK_MIN: Duration = Duration::from_millis(40);
-/// The longest one.
+/// The longest pause between two looks.
 const LOOK_MAX: Duration = Duration::from_millis(500);
 /// How often to ask for the Metadata of all topics. A former leader may go on answering fetches.
 const LEADERS_EVERY: Duration = Duration::from_secs(10);
@@ -154,13 +155,13 @@ fn now(node: &Node) -> Now {
     Now { steady_ms: node.clock.monotonic().as_millis() as i64, wall_ms: node.now() }
 }
 
-/// Whether a set for one task has none.
+/// Whether a set that holds at most one task has no running task.
 fn is_free(task: &mut JoinSet<()>) -> bool {
     _ = task.try_join_next();
     task.is_empty()
 }
 
-/// Takes the partitions and their terms from `image`. Returns false if a partition does not act on that image.
+/// Updates the partitions and their terms from `image`. Returns false if a local partition has not applied that image yet.
 fn follow(link: &Link, image: &MetadataImage) -> bool {
     let (before, mut after, mut is_settled) = (link.copying.all(), BTreeMap::new(), true);
     for (topic_id, mirrored) in image.mirrors.topics_of(&link.name) {
@@ -204,7 +205,7 @@ fn terms(image: &MetadataImage, topic: &MirroredTopic, partition: &Partition, le
     })
 }
 
-/// Logs one line for all partitions with the same news.
+/// Logs one line for all partitions with the same warning.
 fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
     let mut notices = BTreeMap::new();
     for led in all {

@@ -39,7 +39,7 @@ impl Refusal {
         Self::new(error, no_controller(error))
     }
 
-    /// The cause may pass.
+    /// A refusal whose cause may be temporary.
     fn unavailable(message: impl Into<String>) -> Self {
         Self::new(ResponseError::BrokerNotAvailable, message)
     }
@@ -51,7 +51,8 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
         .map_err(|_| Refusal::invalid("the name of a mirror has 1 to 249 ASCII letters, digits, '.', '_' and '-'"))
 }
 
-/// The controller checks this too, but one of an earlier release cannot read the change, and never answers it.
+/// Checks that the cluster's version allows mirrors.
+/// The controller checks this too, but a controller of an earlier release cannot read the change, and never answers.
 pub(crate) async fn check_version(node: &Node) -> Result<(), Refusal> {
     if !node.image().features.allows_mirrors() {
         admin::catch_up(node).await.map_err(Refusal::no_controller)?;
@@ -161,7 +162,7 @@ fn topics_of<'a>(image: &'a MetadataImage, mirror: &str) -> Vec<Mirrored<'a>> {
     topics
 }
 
-/// A recovery must not delete a copy that no round creates again.
+/// Refuses to recover a topic that the mirror now excludes, because its deleted copy would not be created again.
 fn check_copied_again(mirror: &Mirror, topics: &[Mirrored<'_>]) -> Result<(), String> {
     let settings = Settings::parse(&mirror.config.0)?;
     let selection = Selection::new(&settings, &mirror.rules)?;

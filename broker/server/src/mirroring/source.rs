@@ -91,7 +91,7 @@ pub(crate) struct SourceConnection {
     source: Source,
     broker: i32,
     open: Open,
-    /// Whether the last request is without an answer.
+    /// Whether the last request has not been answered.
     is_in_doubt: bool,
 }
 
@@ -151,7 +151,7 @@ impl Source {
         Ok(SourceConnection { source: self.clone(), broker, open: self.one(broker).await?, is_in_doubt: false })
     }
 
-    /// The mirrors of the source, as any of its brokers describes them. Only a Milena has some.
+    /// The mirrors of the source, as any of its brokers describes them. Only a Milena cluster has mirrors.
     pub(crate) async fn mirrors(&self) -> Result<Vec<api::Mirror>, SourceError> {
         let mut open = self.any().await?;
         let mut mirrors = Vec::new();

@@ -17,7 +17,7 @@ pub struct Position {
     pub(super) topic_id: u128,
     /// The next offset to read.
     pub(super) offset: Offset,
-    /// The leader epoch of the offset before it, or -1. Another leader compares its log by this.
+    /// The leader epoch of the record before `offset`, or -1. A new leader uses it to check for divergence.
     pub(super) record_epoch: LeaderEpoch,
     /// The epoch of the leader that has confirmed the position. Within one epoch the log only grows.
     pub(super) leader_epoch: LeaderEpoch,

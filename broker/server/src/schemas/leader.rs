@@ -96,7 +96,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
     };
     let end = Position { topic_id, offset, record_epoch: partition.epoch_at(offset - 1), leader_epoch };
 
-    // A follower may have truncated the log since the read was planned.
+    // This broker may have become a follower and truncated the log since the read was planned.
     partition.check_leader(leader_epoch).map_err(|error| failed(node, &error))?;
     let aborted =
         fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset, it.last_offset)).collect();

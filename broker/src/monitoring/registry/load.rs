@@ -1,7 +1,8 @@
 //! Decides whether a load of the topic must be repeated. This module does no IO.
 //!
 //! A load takes several reads. If it outlasts `delete.retention.ms`, compaction may remove a tombstone after the load has read the
-//! record that it deletes. The next load then lacks that record too. So two loads that lack equally many offsets have missed nothing.
+//! record that it deletes.
+//! The next load then lacks that record too. So if two loads in a row lack the same number of offsets, no tombstone was missed.
 
 /// The offsets that a load has not found.
 #[derive(Default)]
@@ -9,12 +10,12 @@ pub(super) struct Load {
     missing: i64,
     /// Whether one of them may be a tombstone that was removed during the load.
     is_doubtful: bool,
-    /// The count of the load that this one repeats.
+    /// The `missing` count of the previous load, if this load repeats it.
     missing_before: Option<i64>,
 }
 
 impl Load {
-    /// Counts a read. It `is_late` if a tombstone may have expired since the first read.
+    /// Adds the missing offsets of one read. `is_late` means that a tombstone may have expired since the first read.
     pub(super) fn add(&mut self, missing: i64, is_late: bool) {
         self.missing += missing;
         self.is_doubtful |= is_late && missing > 0;

@@ -24,7 +24,7 @@ pub(super) struct Logins {
     key: [u8; 32],
     /// The last right password of each user, and when it was checked.
     known: RefCell<BTreeMap<String, (Proof, Instant)>>,
-    /// Lets wrong passwords use one processor at most.
+    /// Limits password checks, including those of wrong passwords, to one processor.
     checks: Arc<Semaphore>,
 }
 
@@ -63,12 +63,12 @@ impl Logins {
         let turn = Arc::clone(&self.checks).acquire_owned().await.ok()?;
         let image = self.node.image();
         let proof = self.proof(&image, user, password);
-        // Another connection of the same client may have had its turn meanwhile.
+        // Another connection of the same client may have verified this password meanwhile.
         if self.is_known(user, &proof) {
             return Some(user.to_owned());
         }
         let (server, name, password) = (Arc::clone(server), user.to_owned(), password.to_owned());
-        // The check keeps its turn even if the client leaves.
+        // The check holds its permit until it ends, even if the client disconnects.
         let check = tokio::task::spawn_blocking(move || (server.accepts_password(&name, &password, &image), turn));
         let (is_right, _turn) = check.await.ok()?;
 

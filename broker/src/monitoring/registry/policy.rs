@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use milena_http::{Address, Request};
 use milena_registry::Response;
 
-/// The types of a body. The form of a web page can send none of them.
+/// The accepted content types of a body. An HTML form can send none of them.
 const CONTENT_TYPES: [&str; 4] = [
     "application/vnd.schemaregistry.v1+json",
     "application/vnd.schemaregistry+json",
@@ -35,7 +35,7 @@ pub(super) enum Entry {
 }
 
 impl Entry {
-    /// Refuses an unsafe combination. `users` is the listener for logins, which every node with any security has.
+    /// Refuses an unsafe combination. `users` is the Kafka listener for logins; it is `None` only on a node without security.
     pub(super) fn of(address: &Address, users: Option<String>, anonymous: Anonymous) -> Result<Self, String> {
         let is_local = is_loopback(&address.host);
         let refusal = match users {

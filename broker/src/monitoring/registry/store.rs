@@ -37,7 +37,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const PLACE_KEPT_FOR: Duration = Duration::from_millis(250);
 /// How often the topic is read without a request.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
-/// The number of failed reads in a row that are logged. An election causes fewer.
+/// The number of failed reads in a row after which a warning is logged. An election causes fewer.
 const FAILURES_TO_WARN: u32 = 5;
 
 /// An authorized request.
@@ -59,7 +59,7 @@ pub(super) struct Store {
     load_began_ms: Cell<i64>,
     /// The number of reads to the end that have begun.
     reads_begun: Cell<u64>,
-    /// The number and the result of the last one that has ended. The lock allows one at a time.
+    /// The number and the result of the last finished read. The lock allows one read at a time.
     last_read: Mutex<(u64, Result<(), Failure>)>,
     /// Orders the changes of this node.
     writing: Mutex<()>,
@@ -219,7 +219,7 @@ impl Store {
         self.state.borrow().image.answer(call.request, &settings, self.node.now())
     }
 
-    /// Reads to the end of the topic. Callers share a read that begins after all of their calls.
+    /// Reads to the end of the topic. Concurrent callers share one read, which begins after all of them have called.
     async fn catch_up(&self) -> Result<(), Failure> {
         let too_old = self.reads_begun.get();
         let mut last = self.last_read.lock().await;
@@ -247,7 +247,8 @@ impl Store {
         }
     }
 
-    /// Whether a tombstone may have expired since the load began. Its time may have begun a little earlier, so only half counts.
+    /// Whether a tombstone may have expired since the load began.
+    /// Uses half of `delete.retention.ms`, because the tombstone's retention may have begun before the load.
     fn may_have_lost_tombstones(&self) -> bool {
         let config = self.node.log_config(&self.node.image(), self.node.config.schema_topic());
         self.node.now() - self.load_began_ms.get() >= config.delete_retention_ms / 2
@@ -257,7 +258,7 @@ impl Store {
     pub(super) async fn follow(self: Rc<Self>) {
         let (mut failures, mut counted, mut report) = (0_u32, None, SchemaRegistry::default());
         loop {
-            // Before the first schema, this asks nobody.
+            // While the topic does not exist, no request is sent.
             let has_topic = self.node.image().topics.by_name(self.node.config.schema_topic()).is_some();
             let is_idle = !has_topic && self.state.borrow().position.is_none();
             report.failure = if is_idle { None } else { self.catch_up().await.err().map(|failure| failure.message) };

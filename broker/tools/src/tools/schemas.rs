@@ -37,7 +37,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let action = if options.has("verify") { "verify" } else { "copy-from" };
     let source = registry(&options, action, "source-config", shell)?;
     let target = registry(&options, "url", "command-config", shell)?;
-    // The default of `--url` is also the usual address of the old registry, which always equals itself.
+    // The default of `--url` is also the usual address of the old registry.
+    // Comparing a registry with itself would always succeed.
     if source.shares_address(&target) {
         return Err(End::failed("Both registries have the same address. Name the new one with --url."));
     }

@@ -91,7 +91,7 @@ pub(crate) fn schema(seed: u64, variant: u64) -> Generated {
 /// A type, and perhaps a valid default.
 type Typed = (String, Option<String>);
 
-/// Each type has its own dice, so that a changed decision changes nothing beside it.
+/// Each type has its own random numbers, so that a changed decision does not affect other types.
 struct Generator {
     noise: Option<Dice>,
     names: Vec<String>,

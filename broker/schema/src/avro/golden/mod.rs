@@ -43,7 +43,8 @@ fn verdicts_texts_and_bytes_equal_those_of_java() {
         assert_eq!(words[1], digest(&texts(cases)), "a text or a value differs: record.sh prints it");
         for (java, case) in words[2].as_bytes().chunks(2).zip(cases) {
             let is_equal = case.verdicts.bytes().zip(java).all(|(ours, java)| match (java, ours) {
-                // Java hides a cause inside a union, and calls a missing field of an enum with a default a mismatch.
+                // Java does not report the cause inside a union.
+                // It also reports a missing field as a type mismatch if the field's type is an enum with a default.
                 (b'U', b'N' | b'F' | b'E' | b'D' | b'T') | (b'T', b'D') => true,
                 _ => ours == *java,
             });

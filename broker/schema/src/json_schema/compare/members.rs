@@ -148,7 +148,8 @@ impl<'a> Comparison<'a> {
         self.below(name, problem("DEPENDENCY_ADDED", message))
     }
 
-    /// Compares one property or item. If the writer allows anything there or the reader nothing, a wording says so.
+    /// Compares one property or item.
+    /// A failure is reported as `if_closed` if the reader allows nothing there, or as `if_open` if the writer allows anything.
     fn member(
         &mut self,
         step: &str,

@@ -28,11 +28,12 @@ const MEMORY_PART: u64 = 32;
 const ANSWERS_WAITING_MAX: usize = 4;
 /// How long the source may hold a Fetch without records.
 const WAIT_MS: i32 = 500;
-/// The same while a partition is about to ask something else.
+/// The wait of a probe, and of a Fetch while a partition is appending or its cut-over is ending.
 const SHORT_WAIT_MS: i32 = 50;
 /// How long the next Fetch waits for the appends. It leaves out the partitions that take longer.
 const APPEND_WAIT: Duration = Duration::from_millis(100);
-/// The shortest round with few records, and what each partition adds to it. Both sides look at every partition in each round.
+/// The minimum duration of a round with few records.
+/// Each partition adds to it, because both sides check every partition in each round.
 const ROUND_MIN: Duration = Duration::from_millis(5);
 const ROUND_PER_PARTITION: Duration = Duration::from_micros(10);
 /// Maximum pause for a quota of the source.
@@ -52,7 +53,7 @@ struct Shared {
     link: Arc<Link>,
     memory_bytes: u64,
     count: AtomicUsize,
-    /// When the bytes so far are paid for, at `mirror.replication.throttled.rate`.
+    /// When the throttle `mirror.replication.throttled.rate` has allowed all bytes fetched so far.
     paid_at: Mutex<Instant>,
 }
 
@@ -121,7 +122,7 @@ impl Fetchers {
 }
 
 impl Shared {
-    /// With a throttle, all fetchers together get the bytes of one second.
+    /// The size limit of one answer. With a throttle, all fetchers together get at most one second's worth of bytes.
     fn answer_bytes(&self) -> usize {
         let all = self.link.settings.throttled_rate.unwrap_or(u64::MAX).min(self.memory_bytes);
         (all / self.count.load(Ordering::Relaxed).max(1) as u64).clamp(ANSWER_BYTES_MIN, ANSWER_BYTES_MAX) as usize
@@ -305,7 +306,7 @@ impl Fetcher {
         }
     }
 
-    /// Waits a moment until no more than `slow` tasks are left, and for as long as the tasks have too many records.
+    /// Waits up to `APPEND_WAIT` until at most `slow` tasks are left. Waits without a limit while the tasks hold too many bytes.
     async fn wait_for_appends(&mut self, slow: usize) {
         let deadline = Instant::now() + APPEND_WAIT;
         loop {

@@ -16,7 +16,7 @@ use super::led::Led;
 use super::now;
 use crate::mirroring::Link;
 
-/// How long one of all brokers may take.
+/// Time limit for each broker when all brokers are asked.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum brokers that are asked at once.
 const BROKERS_AT_ONCE: usize = 16;
@@ -48,7 +48,7 @@ pub(super) async fn ask_all(link: Arc<Link>, partitions: Vec<Arc<Led>>) {
     tell(&link, &partitions, &answers, Some(are_all));
 }
 
-/// Finds out whether the source's records behind the stop offsets are a copy of ours. If the source does not tell, they are not.
+/// Finds out whether the source's records after the stop offsets are a copy of ours. Without an answer, they count as its own.
 pub(super) async fn ask_who_wrote(link: Arc<Link>) {
     let (all, at) = (link.copying.all(), now(&link.node));
     let asking: Vec<_> = all.values().filter(|led| led.copy.lock().asks_who_wrote(at)).collect();
@@ -89,7 +89,7 @@ fn tell(link: &Link, partitions: &[Arc<Led>], answers: &[MetadataResponse], are_
         let name = &led.partition.topic_partition;
         let listings: Vec<_> = answers.iter().map(|answer| answer.of(&name.topic, name.partition)).collect();
         let mut copy = led.copy.lock();
-        // Its need may have grown while the request was under way.
+        // The copy may have come to need all brokers' Metadata while the request was under way.
         if are_all.is_some() || copy.need(at).is_some_and(|need| need != Need::AllBrokers) {
             copy.on_listings(&listings, are_all == Some(true), at);
         }

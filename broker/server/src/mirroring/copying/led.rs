@@ -143,10 +143,10 @@ impl Taking {
         self.0.decide(&ask, answer, last_batch.as_deref(), now(&link.node));
     }
 
-    /// Appends, and waits until the append before is committed. So the copy goes no faster than its followers.
+    /// Appends, and waits until the previous append is committed. So the copy goes no faster than its followers.
     pub(super) async fn append(self, link: Arc<Link>, mut append: Append, leader_epoch: LeaderEpoch) {
         let (partition, node, at) = (&self.0.partition, &link.node, append.at);
-        // The log stamps the batches. Their copy also frees the rest of the answer.
+        // The log modifies the batches, so they are copied. Copying also frees the rest of the answer.
         let records = BytesMut::from(&std::mem::take(&mut append.records)[..]);
         let mut outcome = Ok(at);
         if append.moves_log {

@@ -53,8 +53,8 @@ async fn tell(link: Arc<Link>, reports: Vec<PartitionReport>, failures: Vec<Fail
     }
 }
 
-/// A leader that was cut off may have been replaced, and the source may have passed only its own log. So a failure counts only
-/// if the controller still names that leadership afterwards. An empty report brings the controller's metadata.
+/// Reports failures. An isolated leader may have been replaced, and only its own stale log may be behind the source. So a failure
+/// counts only if this broker still leads in the same epoch. An empty report first fetches the controller's metadata.
 async fn fail(link: &Link, mut failures: Vec<Failure>) -> bool {
     if !report(link, &[]).await {
         return false;

@@ -18,7 +18,8 @@ use crate::node::Node;
 /// Time limit for the answer of another broker of this cluster.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Call it after reading the offsets: if the source then still has the same topic, the offsets are that topic's.
+/// Finds the end of each partition.
+/// Call it after reading the group offsets: if the source then still has the same topic id, the offsets belong to that topic.
 pub(super) async fn find(
     link: &Link,
     partitions: BTreeSet<Partition>,

@@ -83,7 +83,7 @@ async fn set_start_offsets(node: &Node, name: &Arc<str>, steps: &[Step]) -> Resu
     Ok(Copied { has_members, offsets: steps.iter().map(|step| present.get(&step.partition).copied()).collect() })
 }
 
-/// The start offsets that the group has here. State that the group does not know is left from an interrupted write.
+/// The start offsets that the group has here. Ignores share state that the group does not list: an interrupted write has left it.
 async fn start_offsets(
     node: &Node,
     name: &Arc<str>,

@@ -1,4 +1,4 @@
-//! Why the source cannot be asked, and which key cures it. No message has a secret.
+//! Why a request to the source fails, and which key fixes that. No message contains a secret.
 
 use std::{fmt, io};
 
@@ -10,7 +10,7 @@ use milena_sasl::ClientError;
 /// Maximum characters of the source's own text in a message.
 const TEXT_CHARS_MAX: usize = 400;
 
-/// A failure to ask the source. Among the failures of several addresses, the least one tells most.
+/// A failure to ask the source. If several addresses fail, the smallest error in sort order is the most informative.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct SourceError {
@@ -37,7 +37,7 @@ pub(super) struct Peer {
     pub(super) address: Address,
 }
 
-/// How far a connection has come. A server that expects another protocol only closes it, so this is the only hint.
+/// How far a connection has come. A server that expects another protocol just closes the connection, so this is the only hint.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
     /// TCP, TLS, SASL and ApiVersions.

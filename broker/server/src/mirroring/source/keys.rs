@@ -41,7 +41,7 @@ pub(super) struct Access {
     pub(super) bootstrap: Vec<Address>,
     pub(super) connector: Connector,
     pub(super) client_id: String,
-    /// `request.timeout.ms`: how long an answer may stand still.
+    /// `request.timeout.ms`: how long to wait for the next bytes of an answer.
     pub(super) silence: Duration,
 }
 
@@ -109,7 +109,7 @@ impl Keys {
         Ok(settings)
     }
 
-    /// Whether a peer proves with a public authority that it has the name of its host.
+    /// Whether the connection uses `SASL_SSL`, trusts only public certificate authorities, and verifies the host name.
     fn verifies_hosts_publicly(&self) -> bool {
         let has_key = |key: &str| self.config.0.contains_key(key);
         let algorithm = "ssl.endpoint.identification.algorithm";

@@ -24,7 +24,7 @@ const CONFLUENT_DESERIALIZERS: &str = "io.confluent.kafka.serializers.";
 const GUESS: &str = "guess.formats";
 /// How long a record waits for its schema. This is enough to skip an address that accepts no connection.
 const WAIT: Duration = Duration::from_secs(10);
-/// How long it waits if the last request got no answer.
+/// How long a record waits if the last request got no answer.
 const WAIT_IN_OUTAGE: Duration = Duration::from_secs(1);
 
 pub(super) struct Decoder {

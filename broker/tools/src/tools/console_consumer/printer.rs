@@ -43,7 +43,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
 /// Where records come from.
 pub(crate) enum Reader {
     Consumer(Box<Consumer>),
-    /// With its topic, and the acknowledgement for a printed record.
+    /// A share consumer, its topic, and the acknowledgement for a printed record.
     Share(Box<ShareConsumer>, String, Acknowledge),
 }
 

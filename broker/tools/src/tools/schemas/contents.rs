@@ -35,7 +35,7 @@ pub(super) struct Version {
 
 #[derive(Default)]
 pub(super) struct Contents {
-    /// Also the soft-deleted ones. A subject outside the default context begins with `:.context:`.
+    /// All versions, including the soft-deleted ones. A subject outside the default context begins with `:.context:`.
     pub(super) versions: BTreeMap<Place, Version>,
     /// What can have a config and a mode: [`GLOBAL`], each `:.context:`, and each subject.
     pub(super) scopes: BTreeSet<String>,

@@ -61,7 +61,7 @@ pub(super) fn versions(old: &Contents, new: &Contents) -> Vec<Step> {
             changes.push(Step { method: "POST", path: path.clone(), body: Some(Json::Object(members)) });
         }
         if there.is_deleted {
-            // A later version may have the same schema, so the deletion waits only if a reference needs the version.
+            // Delete at once, because a later version may have the same schema. Only a referenced version is deleted at the end.
             let steps = if referenced.contains(place) { &mut last_deletions } else { &mut changes };
             steps.push(Step { method: "DELETE", path: format!("{path}/{}", place.1), body: None });
         }
@@ -100,7 +100,7 @@ pub(super) fn settings(old: &Contents, new: &Contents) -> Vec<Step> {
     steps
 }
 
-/// Sets IMPORT wherever a mode decides about these scopes, and notes that in `modes`.
+/// Sets IMPORT globally, on the context of each scope, and on each scope that has its own mode. Records the changes in `modes`.
 fn open(modes: &mut BTreeMap<String, String>, scopes: BTreeSet<&str>) -> Vec<Step> {
     let mut steps = Vec::new();
     for scope in scopes {
@@ -122,7 +122,8 @@ fn set_mode(scope: &str, mode: Option<&str>) -> Step {
     Step { method: "PUT", path: format!("{path}?force=true"), body }
 }
 
-/// All versions, each behind those that it refers to. Circles come last, and the new registry refuses them.
+/// All versions, each after those that it refers to.
+/// Versions with cyclic references come last, and the new registry refuses them.
 fn references_first(old: &Contents) -> Vec<(&Place, &Version)> {
     let mut waiting: BTreeMap<&Place, &Version> = old.versions.iter().collect();
     let mut ordered = Vec::new();
