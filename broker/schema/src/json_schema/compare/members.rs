@@ -14,12 +14,12 @@ const PROPERTY_ADDED: Wording = (
     "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
     "only the reader declares this property, but the writer is open, so its records may have it with any value. \
      A property can be added only if the writer has \"additionalProperties\": false. Otherwise set the subject's \
-     compatibilityPolicy to LENIENT",
+     compatibilityPolicy to LENIENT with PUT /config/SUBJECT",
 );
 const PROPERTY_REMOVED: Wording = (
     "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
     "the writer has this property, but the reader is closed and does not allow it: declare it in the reader, remove \
-     the reader's \"additionalProperties\": false, or set the subject's compatibilityPolicy to LENIENT",
+     the reader's \"additionalProperties\": false, or set the subject's compatibilityPolicy to LENIENT with PUT /config/SUBJECT",
 );
 const PATTERN_ADDED: Wording = (
     "PATTERN_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
