@@ -47,9 +47,11 @@ impl Tools {
     /// The command that lints `Verdicts.java`. Kafka's jars provide Jackson.
     pub(crate) fn avro_lints(&self) -> Command {
         let mut javac = Command::new("javac");
-        javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d", "avro"]);
-        javac.arg("-cp").arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*"));
-        javac.arg(workspace().join("broker/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir);
+        javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror"]);
+        let tools = self.dir.display();
+        javac.arg("-cp").arg(format!("{tools}/avro/avro-{AVRO_VERSION}.jar:{tools}/kafka-{KAFKA_VERSION}/libs/*"));
+        javac.arg("-d").arg(self.dir.join("avro"));
+        javac.arg(workspace().join("broker/schema/src/avro/golden/Verdicts.java"));
         javac
     }
 
