@@ -197,6 +197,9 @@ enum Task {
         /// Only the cases with this in their names.
         #[arg(long)]
         only: Option<String>,
+        /// Only lints the programs of these tests, as the gate does.
+        #[arg(long, conflicts_with = "only")]
+        lint: bool,
     },
     /// Three nodes with round trips and syncs of 300 ms keep their controller, and survive a kill.
     Distant {
@@ -253,7 +256,10 @@ fn main() -> ExitCode {
         Task::Upgrade { from } => parts::upgrade(&from),
         Task::Moving { only, planted } => parts::moving(only.as_deref(), planted),
         Task::Mirroring { only, planted } => parts::mirroring(only.as_deref(), planted),
-        Task::Schemas { only } => parts::schemas(only.as_deref()),
+        Task::Schemas { lint: true, .. } => {
+            tools::Tools::install().and_then(|it| it.lint_schema_programs()).map(|()| true)
+        }
+        Task::Schemas { only, lint: false } => parts::schemas(only.as_deref()),
         Task::Soak { minutes } => parts::soak(minutes),
         Task::Distant { seconds } => parts::distant(seconds),
         Task::Crash { groups, rounds, seed } => parts::crash(groups, rounds, seed),

@@ -16,7 +16,8 @@ use crate::{
     shell::{Outcome, cargo},
     side_by_side::{Background, Job},
     test::{
-        compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate, test_jobs, tools_and_programs,
+        REST_OF_COMPUTATIONS, compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate,
+        test_jobs, tools_and_programs,
     },
     tools::Tools,
 };
@@ -54,10 +55,12 @@ pub(crate) fn run() -> Outcome<bool> {
     if let Some(mut built) = tools_and_programs(&mut gate)? {
         // They run for half an hour, and mostly wait.
         let kafka_tests = Background::with_usual_priority(vec![kafka_tests(&built)?]);
-        run_gate(&mut gate, &mut built)?;
+        let computations = run_gate(&mut gate, &mut built)?;
         // Before the builds: the benchmark's test calls cargo, and would wait for their lock.
         gate.section("all unit and property tests, with new seeds");
         gate.tests_side_by_side(test_jobs(&built, Some(&built.program("milena")?), &[], None), 3, Entry::Program);
+        gate.section(REST_OF_COMPUTATIONS);
+        gate.join(computations, |_, _| true);
 
         let builds = Background::start(other_builds()?);
         long_runs(&mut gate, &built)?;
@@ -115,7 +118,6 @@ fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     Tools::at_default().install_older_kafkas()?;
     Tools::at_default().install_emulators()?;
     Tools::at_default().install_franz_go()?;
-    Tools::at_default().install_schema_clients()?;
     let (compat, broker) = (built.program("compat")?, built.program("milena")?);
     let jobs = |list: &[&str]| -> Vec<Job> {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()

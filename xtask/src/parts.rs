@@ -162,7 +162,7 @@ pub(crate) fn mirroring(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
 
 /// All cases of the schema registry, or some of them.
 pub(crate) fn schemas(only: Option<&str>) -> Outcome<bool> {
-    Tools::install()?.install_schema_clients()?;
+    Tools::install()?.install_franz_go()?;
     let mut arguments = vec!["schemas", "--all"];
     arguments.extend(option("--only", only));
     compat_alone(&arguments)

@@ -63,6 +63,7 @@ const FORMAT: &str = "format (cargo fmt --all --check)";
 const LINTS: &str = "lints (clippy)";
 const BUILD_OF_PROGRAMS: &str = "build of the programs";
 const BUILD_OF_TESTS: &str = "build of the tests";
+pub(crate) const REST_OF_COMPUTATIONS: &str = "the rest of the simulations and of the lints";
 
 /// The test programs that take longest. They begin first, so that none of them runs alone at the end.
 const LONG_TESTS: [&str; 5] =
@@ -110,20 +111,23 @@ pub(crate) fn test_fast() -> bool {
 pub(crate) fn test() -> Outcome<bool> {
     let mut gate = Gate::default();
     if let Some(mut built) = tools_and_programs(&mut gate)? {
-        run_gate(&mut gate, &mut built)?;
+        let computations = run_gate(&mut gate, &mut built)?;
         unit_tests(&mut gate, &built, Some(&built.program("milena")?));
+        gate.section(REST_OF_COMPUTATIONS);
+        gate.join(computations, |_, _| true);
     }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
 
 /// Runs the sections of the gate between the first build and the unit tests, and adds the test programs to `built`.
-pub(crate) fn run_gate(gate: &mut Gate, built: &mut Built) -> Outcome {
+/// Returns the simulations and the lints, which go on beside the unit tests.
+pub(crate) fn run_gate(gate: &mut Gate, built: &mut Built) -> Outcome<Background> {
     let (broker, runner) = (built.program("milena")?, built.program("compat")?);
     let compat = |arguments: &str| compat_command(&runner, &broker, arguments.split(' '));
     let jobs = |list: &[(&str, &str)]| list.iter().map(|(name, arguments)| job(name, compat(arguments))).collect();
 
-    // These only compute, and the tests below often wait.
-    let background = Background::start(computations(built)?);
+    // It only computes, and the tests below often wait.
+    let background = Background::start(vec![job(BUILD_OF_TESTS, Built::command(&TESTS))]);
     gate.section("compatibility tests: the answers of Apache Kafka");
     gate.tests(&mut compat("run"))?;
     gate.section("compatibility tests: Milena's command line tools print what Kafka's do");
@@ -136,10 +140,11 @@ pub(crate) fn run_gate(gate: &mut Gate, built: &mut Built) -> Outcome {
     gate.section("crashes, disk trouble and planted bugs");
     gate.tests_side_by_side(jobs(&DISKS), 3, Entry::Test);
 
-    gate.section("the rest of the build of the tests and of the simulations");
-    gate.join(background, |name, line| name != BUILD_OF_TESTS || !built.read(line));
+    let computations = Background::start(computations(built)?);
+    gate.section("the rest of the build of the tests");
+    gate.join(background, |_, line| !built.read(line));
     gate.count(LINTS, !built.has_warnings());
-    Ok(())
+    Ok(computations)
 }
 
 /// The first section of the gate. Returns its programs; `None` if they could not be built.
@@ -168,6 +173,8 @@ pub(crate) fn tools_and_programs(gate: &mut Gate) -> Outcome<Option<Built>> {
 fn computations(built: &Built) -> Outcome<Vec<Job>> {
     let mut java_lints = Command::new(built.program("xtask")?);
     java_lints.args(["kafka-tests", "--lint"]);
+    let mut schema_lints = Command::new(built.program("xtask")?);
+    schema_lints.args(["schemas", "--lint"]);
     let mut kafka_diff = Command::new(built.program("xtask")?);
     kafka_diff.args(["kafka-diff", "--milena-facts"]).arg(built.program(MILENA_FACTS)?);
     // Advisories are left out: they need a database from the network, and change without a commit.
@@ -175,11 +182,9 @@ fn computations(built: &Built) -> Outcome<Vec<Job>> {
     deny.args(["--locked", "--workspace", "--all-features", "check", "bans", "licenses", "sources"]);
 
     let mut jobs = vec![
-        job(BUILD_OF_TESTS, Built::command(&TESTS)),
         job("licences and duplicates of dependencies (cargo deny)", deny),
         job("lints of compat-tests/kafka-tests (javac -Xlint:all -Werror)", java_lints),
-        job("lints of Verdicts.java (javac -Xlint:all -Werror)", Tools::at_default().avro_lints()),
-        job("types of schemas.py (mypy --strict)", Tools::at_default().mypy()),
+        job("lints of the programs that test schemas (ruff, mypy, javac, tsc, go vet)", schema_lints),
         job("every difference from Kafka's definitions has a reason (cargo xtask kafka-diff)", kafka_diff),
     ];
     for (name, program, arguments) in SIMULATIONS {

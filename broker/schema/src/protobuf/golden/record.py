@@ -4,7 +4,13 @@ pip install grpcio-tools 'confluent-kafka[protobuf,schemaregistry]'; npm install
 python record.py PATH_OF_BUF > recorded.txt
 """
 
-import base64, pathlib, shutil, subprocess, sys, tempfile
+import base64
+import importlib
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
 
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
@@ -28,10 +34,9 @@ for file in descriptor_pb2.FileDescriptorSet.FromString(image).file:
 
 subprocess.check_call([sys.executable, "-m", "grpc_tools.protoc", "-I.", "--python_out=.", *files], cwd=work)
 sys.path.insert(0, str(work))
-import confluent_kafka.schema_registry.confluent as confluent
-
+confluent = importlib.import_module("confluent_kafka.schema_registry.confluent")
 sys.modules.update({"confluent": confluent, "confluent.type": confluent.type})
-import common_pb2, order_pb2
+common_pb2, order_pb2 = map(importlib.import_module, ["common_pb2", "order_pb2"])
 
 for module in [common_pb2, order_pb2]:
     print("python", module.DESCRIPTOR.name, base64.b64encode(module.DESCRIPTOR.serialized_pb).decode())
