@@ -361,6 +361,11 @@ impl Controller {
         }
     }
 
+    /// Why Raft has ended on this node, for example after a failed write. No operation can succeed then.
+    pub fn failure(&self) -> Option<ControllerFailure> {
+        self.inner.node.failure().map(|reason| ControllerFailure { reason })
+    }
+
     /// Waits until this node's disk is known to be an older copy. Cancel-safe.
     pub async fn outdated(&self) -> StartError {
         self.inner.peers.starts.until_refused().await;

@@ -313,11 +313,16 @@ impl RaftNode {
         // These end with Raft. The full metrics would wake the caller with every heartbeat.
         let mut running = self.raft.server_metrics();
         while running.changed().await.is_ok() {}
-        let state = self.raft.metrics().borrow_watched().running_state.clone();
-        match state {
-            Ok(()) | Err(Fatal::Stopped) => std::future::pending().await,
-            Err(fatal) => fatal.to_string(),
+        match self.failure() {
+            Some(reason) => reason,
+            None => std::future::pending().await,
         }
+    }
+
+    /// The error that has ended Raft, if any.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let state = self.raft.metrics().borrow_watched().running_state.clone();
+        state.err().filter(|fatal| !matches!(fatal, Fatal::Stopped)).map(|fatal| fatal.to_string())
     }
 
     /// Stands for election if a majority has no leader and would vote for this node.

@@ -46,7 +46,7 @@ pub async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
 pub async fn told_at_start(node: &ReplicaNode) -> bool {
     let deadline = Instant::now() + node.quorum.registration_timeout;
     while !(told_where_all_lie(node, &Scope::ALL).await && LogReporter::default().told(node, &Scope::ALL).await) {
-        if Instant::now() >= deadline {
+        if Instant::now() >= deadline || node.controller.failure().is_some() {
             return false;
         }
         tokio::time::sleep(BACKOFF).await;

@@ -149,8 +149,12 @@ pub(super) async fn register(
 
 /// Reports the state of the logs, lifts the fence, and waits until this broker leads what that gives it.
 pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
+    // A failure of this node's own metadata log is the cause of any other error.
+    let failed = |what: &str| {
+        StartError::Registration(node.controller.failure().map_or_else(|| what.to_owned(), |it| it.to_string()))
+    };
     if !reports::told_at_start(node).await {
-        return Err(StartError::Registration("the controller did not take the report about the logs".to_owned()));
+        return Err(failed("the controller did not take the report about the logs"));
     }
 
     let deadline = Instant::now() + node.quorum.registration_timeout;
@@ -172,10 +176,12 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
                 return Ok(());
             }
             // Another controller may lead by now.
-            Err(ResponseError::NotController | ResponseError::RequestTimedOut) if Instant::now() < deadline => {
+            Err(ResponseError::NotController | ResponseError::RequestTimedOut)
+                if Instant::now() < deadline && node.controller.failure().is_none() =>
+            {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            Err(error) => return Err(StartError::Registration(error.to_string())),
+            Err(error) => return Err(failed(&error.to_string())),
         }
     }
 }
