@@ -1,7 +1,7 @@
 #![no_main]
 //! Bytes into the JSON parser of schemas and records.
 //!
-//! What must hold: no panic; memory grows with the input; a value parses back from both of its printed forms.
+//! What must hold: no panic; memory is proportional to the input; both printed forms of a value parse to that value.
 
 use libfuzzer_sys::fuzz_target;
 use milena_fuzz::allocations::allocated_by;

@@ -96,7 +96,7 @@ fn declare(unit: &mut Unit, budget: &Budget) -> Result<(), Error> {
 }
 
 fn resolve_types(unit: &mut Unit, budget: &Budget) -> Result<(), Error> {
-    // Lookups need only the package and the symbols.
+    // The file is taken out of the unit to be changed. Resolving a type name needs only the unit's package and symbols.
     let mut file = mem::take(&mut unit.file);
     unit.file.messages.push(Message { name: file.package().to_owned(), ..Default::default() });
     let context = Context { units: unit.units().collect(), budget };

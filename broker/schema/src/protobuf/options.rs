@@ -1,4 +1,5 @@
-//! Gives options one spelling. Those of a text are encoded as in a descriptor, and both are then decoded in the same way.
+//! Makes Protobuf options compare equal whether they come from a `.proto` text or from a descriptor. The options of a text are
+//! first encoded as a descriptor has them, so that one decoder reads both.
 //!
 //! Other registries do not check options. So an option of a text that cannot be encoded stays as it is written, and only
 //! the descriptor lacks it. An option of a descriptor without a declaration has no name, and is dropped.

@@ -118,7 +118,7 @@ impl Store {
             return Some(response);
         }
 
-        // The subject may just have got this id in another context, where it names another schema.
+        // Each context has its own ids. Another node may just have registered this id for the subject in another context.
         _ = timeout(CONTEXT_TIMEOUT, self.catch_up()).await;
         look_up()
     }
