@@ -482,6 +482,17 @@ impl Log {
         }
     }
 
+    /// Puts the leader epochs on stable storage before the last batch goes: recovery could not read them from the log again.
+    /// A full disk must not stop retention.
+    fn keep_last_epoch(&mut self) -> Result<(), DiskError> {
+        let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
+        let written = self.place.disk().replace(&path, &checkpoint::encode_epochs(&self.leader_epochs));
+        match written.map_err(DiskError::new("write", &path)) {
+            Err(error) if !error.is_full() => Err(self.broken(error)),
+            _ => Ok(()),
+        }
+    }
+
     /// What to sync. Take it under the append lock, run [`SyncHandle::sync`] outside, then [`Log::on_synced`] or [`Log::on_sync_failed`] under it.
     pub fn sync_handle(&self) -> SyncHandle {
         let active = (self.log_end_offset > self.recovery_point).then(|| self.active());

@@ -392,6 +392,26 @@ fn records_that_return_after_a_crash_bring_their_epochs() {
     assert_eq!(log.reader().end_offset_for_epoch(1).unwrap().end_offset, 2);
 }
 
+/// Retention had emptied a log, and a crash took its epoch. A shorter log of an older epoch then won the election, and offsets were used twice.
+#[test]
+fn a_log_that_retention_has_emptied_keeps_its_epoch_in_a_crash() {
+    let disk = SimDisk::new(1);
+    let mut log = small_segments(&disk).open();
+    for epoch in 0..3 {
+        log.append_as_leader(batch(NOW, &["x"]), epoch, AppendOrigin::Client, NOW).unwrap();
+    }
+    log.flush(NOW).unwrap();
+    disk.sync_dir(Path::new("/")).and_then(|()| disk.sync_dir(Path::new("/data"))).unwrap();
+    log.run_retention(NOW * 2, 3).unwrap();
+    assert_eq!(log.log_start_offset(), 3);
+    for crash in (0..50).map(Crash::Power).chain([Crash::Process]) {
+        let disk = disk.fork();
+        disk.crash(crash);
+        let log = small_segments(&disk).open();
+        assert_eq!((log.log_end_offset(), log.reader().latest_epoch()), (3, Some(2)), "{crash:?}");
+    }
+}
+
 #[test]
 fn a_log_can_start_anew_elsewhere() {
     let disk = SimDisk::new(1);

@@ -133,6 +133,9 @@ impl Log {
         self.increment_log_start_offset(first_base, reason)?;
         self.publish();
         self.check_online()?;
+        if self.segments.iter().all(|segment| segment.size() == 0) {
+            self.keep_last_epoch()?;
+        }
         // Oldest first, each name on stable storage before the next one: what a crash in between leaves has no hole.
         for (index, segment) in removed.iter().enumerate() {
             if index > 0 || self.unsynced.has_names() {
