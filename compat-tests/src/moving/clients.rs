@@ -298,18 +298,22 @@ fn each_at_least_once(seen: &[String], ends: [usize; 2]) -> Outcome {
     require(missing.is_empty(), &format!("the records {missing:?}"))
 }
 
+/// Sends each record after the acknowledgement of the one before. While its leaders change, Kafka can refuse a batch and then call the
+/// next one out of order. librdkafka then takes a new producer epoch, and repeats the unacknowledged records of all partitions.
 fn write_numbers(producer: &BaseProducer, shared: &Shared) -> Outcome {
     while !shared.is_stopped.load(Ordering::Acquire) {
-        let number = shared.sent.fetch_add(1, Ordering::AcqRel);
-        let value = format!("librdkafka {number}");
-        let record = BaseRecord::<(), _>::to("lines").partition((number % PARTITIONS) as i32).payload(&value);
-        let sent = producer.send(record).map_err(|(error, _)| error);
-        producer.poll(Duration::ZERO);
-        let (waiting, fatal) = (producer.in_flight_count(), producer.client().fatal_error());
-        *shared.producer_state.lock().expect("nobody panics with this lock") =
-            format!("librdkafka's producer is at {number}, {waiting} wait, fatal error: {fatal:?}");
-        sent?;
-        thread::sleep(PAUSE);
+        producer.poll(PAUSE);
+        let (number, waiting) = (shared.sent.load(Ordering::Acquire), producer.in_flight_count());
+        *shared.producer_state.lock().expect("nobody panics with this lock") = format!(
+            "librdkafka's producer is at {number}, {waiting} wait, fatal error: {:?}",
+            producer.client().fatal_error()
+        );
+        if waiting == 0 {
+            let value = format!("librdkafka {number}");
+            let record = BaseRecord::<(), _>::to("lines").partition((number % PARTITIONS) as i32).payload(&value);
+            shared.sent.store(number + 1, Ordering::Release);
+            producer.send(record).map_err(|(error, _)| error)?;
+        }
     }
     Ok(producer.flush(PATIENCE)?)
 }
