@@ -79,8 +79,9 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
 
     nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=5000\n")?;
     // It ends at the guard in its log dir. If it stopped before it had the guard, the others refuse it. Release 0.4.0 reads
-    // the guard, and cannot register.
-    let reasons = ["in-use-by-milena", "Upgrade that node", "could not be registered: UnsupportedVersion"];
+    // the guard, and cannot register. Release 0.6.0 ends when the metadata brings it the new level.
+    let reasons =
+        ["in-use-by-milena", "Upgrade that node", "Upgrade this node", "could not be registered: UnsupportedVersion"];
     let names_reason = |log: String| reasons.iter().any(|text| log.contains(text));
     if restart(nodes, NODES, earlier).is_ok() || !names_reason(nodes.node(NODES).log()) {
         return Err("the earlier release was not refused, or not with the reason".into());
