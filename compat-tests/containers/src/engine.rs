@@ -21,13 +21,14 @@ pub(crate) const VARIABLES: [(&str, &str); 5] = [
 ];
 
 /// The Debian of debootstrap takes the names of both bases, so that the commands of users run as they are.
+/// A guide builds `milena` again with other arguments, so the image has a second name.
 const BUILD: &str = r#"
 docker import "$MILENA_TOOLS"/debian-root.tar clean-debian
 mkdir checkout && cd checkout
 cp -r "$WORKSPACE"/{docker,docs} .
 for base in $(sed -nE 's/^ARG (RUST|DEBIAN)=//p' docker/Dockerfile); do docker tag clean-debian $base; done
 strip -o docker/milena "$MILENA_BIN"
-docker build -f docker/Dockerfile -t milena ."#;
+docker build -f docker/Dockerfile -t milena -t built ."#;
 
 pub(crate) struct Engine(Child);
 

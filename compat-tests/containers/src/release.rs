@@ -25,13 +25,13 @@ kcat -m 60 -b localhost -C -t both -o beginning -e -X check.crcs=true | cmp - se
 
 /// Compares the image `released` with the one of `docker build`. Their Debians differ in the packages that they do not use.
 const SAME_AS_DOCKER_BUILD: &str = r#"
-for image in milena released; do
+for image in built released; do
     docker image inspect -f '{{with .Config}}{{.User}} {{.Env}} {{.Entrypoint}} {{.Cmd}} {{.WorkingDir}} {{.ExposedPorts}}
         {{.Volumes}} {{json .Healthcheck}} {{.StopSignal}} {{.Labels}}{{end}}' $image >$image.txt
     docker export "$(docker create $image)" | tar -tv --numeric-owner | grep -v ' usr/share/doc/' |
         awk '{ $3 = $4 = $5 = ""; print }' | sort >>$image.txt
 done
-diff milena.txt released.txt"#;
+diff built.txt released.txt"#;
 
 pub(crate) fn checksums() -> Outcome {
     let names = ["-image.oci.tar", "-licenses.tar.gz", "-linux-amd64.tar.gz", "-linux-arm64.tar.gz", ".tgz"];
