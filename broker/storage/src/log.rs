@@ -482,8 +482,8 @@ impl Log {
         }
     }
 
-    /// Puts the leader epochs on stable storage before the last batch goes: recovery could not read them from the log again.
-    /// A full disk must not stop retention.
+    /// Syncs the leader epoch checkpoint. Recovery rebuilds a torn checkpoint from the batches, which an empty log does not have.
+    /// Ignores a full disk, because retention must still free space.
     fn keep_last_epoch(&mut self) -> Result<(), DiskError> {
         let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
         let written = self.place.disk().replace(&path, &checkpoint::encode_epochs(&self.leader_epochs));

@@ -274,7 +274,8 @@ impl Loader<'_> {
                 && !bytes.is_empty()
             {
                 let Some(unflushed) = segments.get(first_unflushed) else { return Ok((epochs, false)) };
-                // What follows is read from the batches again. An empty log has none, and elections compare its last epoch.
+                // The epochs of unflushed segments are rebuilt from their batches. An empty log has no batches, so it keeps
+                // the epoch at its end: the controller compares that epoch in an election.
                 let is_empty = segments.iter().all(|segment| segment.size() == 0);
                 let changed = epochs.truncate_from_end(unflushed.base_offset().saturating_add(is_empty.into()));
                 if epochs_fit(&epochs, known, self.open.log_start_offset, unflushed.base_offset())? {

@@ -21,7 +21,7 @@ pub(crate) const VARIABLES: [(&str, &str); 5] = [
 ];
 
 /// The Debian of debootstrap takes the names of both bases, so that the commands of users run as they are.
-/// A guide builds `milena` again with other arguments, so the image has a second name.
+/// The tag `built` keeps this image after a guide has given the tag `milena` to another build.
 const BUILD: &str = r#"
 docker import "$MILENA_TOOLS"/debian-root.tar clean-debian
 mkdir checkout && cd checkout

@@ -298,8 +298,8 @@ fn each_at_least_once(seen: &[String], ends: [usize; 2]) -> Outcome {
     require(missing.is_empty(), &format!("the records {missing:?}"))
 }
 
-/// Sends each record after the acknowledgement of the one before. While its leaders change, Kafka can refuse a batch and then call the
-/// next one out of order. librdkafka then takes a new producer epoch, and repeats the unacknowledged records of all partitions.
+/// Keeps at most one record in flight. With more, a leader change in Kafka can cause OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then
+/// raises its producer epoch and resends all unacknowledged records, which duplicates those that Kafka has already written.
 fn write_numbers(producer: &BaseProducer, shared: &Shared) -> Outcome {
     while !shared.is_stopped.load(Ordering::Acquire) {
         producer.poll(PAUSE);

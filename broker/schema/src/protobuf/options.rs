@@ -1,5 +1,5 @@
-//! Makes Protobuf options compare equal whether they come from a `.proto` text or from a descriptor. The options of a text are
-//! first encoded as a descriptor has them, so that one decoder reads both.
+//! Makes Protobuf options compare equal whether they come from a `.proto` text or from a descriptor. This module encodes the options
+//! of a text in the descriptor's format, and then decodes both kinds with the same code.
 //!
 //! Other registries do not check options. So an option of a text that cannot be encoded stays as it is written, and only
 //! the descriptor lacks it. An option of a descriptor without a declaration has no name, and is dropped.

@@ -149,7 +149,7 @@ pub(super) async fn register(
 
 /// Reports the state of the logs, lifts the fence, and waits until this broker leads what that gives it.
 pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
-    // A failure of this node's own metadata log is the cause of any other error.
+    // If this node's metadata log has failed, report that failure instead of the error that it causes.
     let failed = |what: &str| {
         StartError::Registration(node.controller.failure().map_or_else(|| what.to_owned(), |it| it.to_string()))
     };
