@@ -37,6 +37,8 @@ impl Engine {
     pub(crate) fn start() -> Outcome<Self> {
         // With a `/run` of its own, the usual socket is that of this engine.
         run("ip link set lo up; mount -t tmpfs tmpfs /run; echo {} >daemon.json")?;
+        // The compose files publish these ports. No outgoing connection may take them first.
+        run("echo 39092,49092 >/proc/sys/net/ipv4/ip_local_reserved_ports")?;
         let log = File::create("dockerd.log")?;
         let mut dockerd = Command::new("dockerd");
         // In one control group, all containers together would get the CPU time of one thread of a busy machine.
