@@ -65,8 +65,9 @@ impl Operator {
 
         let _down = self.interrupt(id).await;
         forgiving(&self.cluster, || self.cluster.machine(id).restore(&copy));
-        // No controller may be able to recognise this copy, so the manual demands the command.
-        if is_running && self.voters.contains(&id) {
+        // The manual demands the command: no controller may recognise this copy, which may also have keys that were deleted since.
+        let needs_join = if self.voters.contains(&id) { is_running } else { self.cluster.world.has(Kind::Compaction) };
+        if needs_join {
             self.join(id).await;
         }
     }
