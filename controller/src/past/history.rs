@@ -1,7 +1,8 @@
-//! Whether a broker's metadata log and a controller's have the same past.
+//! Whether this node's metadata log and another's have the same past.
 //!
 //! Raft assumes that committed entries stay, and that an id names one entry. Controllers that were restored from a backup break
 //! both: they lack entries, and write others under the same ids. So a broker shows the end of its log whenever it connects.
+//! A voter compares the ids that its leader sends.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -61,6 +62,14 @@ impl LogEnd {
     }
 }
 
+/// Whether a leader of `term` that has the entries `ids` lacks what is committed in `log`. Raft would take its entries for the
+/// committed ones. A leader of an earlier term may lack them, and Raft tells it of the later term.
+fn lacks_committed(log: &View, term: u64, mut ids: impl Iterator<Item = LogId>) -> bool {
+    let is_deposed = log.marks.vote.is_some_and(|vote| term < vote.term);
+    let Some(committed) = log.marks.committed.max(log.marks.purged).filter(|_| !is_deposed) else { return false };
+    ids.any(|id| if id.index == committed.index { id != committed } else { id.index < committed.index && id > committed })
+}
+
 fn checksum(entry: &Entry) -> u32 {
     match &entry.payload {
         Payload::Records(bytes) => crc32c::crc32c(&bytes[..bytes.len().min(CHECKED_BYTES)]),
@@ -92,6 +101,11 @@ impl History {
         shown.is_some_and(|shown| self.view().is_some_and(|log| !shown.fits(&log)))
     }
 
+    /// Whether a leader of `term` that has the entries `ids` lacks what is committed here.
+    pub(crate) fn is_lacked_by(&self, term: u64, ids: impl Iterator<Item = LogId>) -> bool {
+        self.view().is_some_and(|log| lacks_committed(&log, term, ids))
+    }
+
     fn view(&self) -> Option<MutexGuard<'_, View>> {
         Some(self.log.get()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -111,6 +125,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{log::frame::Vote, node::NodeId};
 
     /// Entries as term and content, of which so many are committed and so many purged.
     fn log(entries: &[(u64, &'static str)], committed: usize, purged: usize) -> View {
@@ -132,6 +147,17 @@ mod tests {
         assert!(end.fits(&log(&[(1, "a"), (2, "b"), (3, "x")], 1, 0)), "the last entry was not committed");
         assert!(end.fits(&log(&[(1, "a"), (2, "b"), (3, "x")], 3, 3)), "a snapshot has replaced them");
         assert!(LogEnd::default().fits(&View::default()));
+    }
+
+    #[test]
+    fn a_voter_notices_a_leader_without_its_committed_entries() {
+        let mut own = log(&[(1, "a"), (3, "b"), (3, "c"), (3, "d")], 3, 0);
+        own.marks.vote = Some(Vote { term: 5, node: NodeId::default(), committed: true });
+        let lacks = |leader, term, index| lacks_committed(&own, leader, [LogId { term, index }].into_iter());
+        assert!(lacks(5, 5, 1) && lacks(5, 5, 2) && lacks(5, 1, 2));
+        assert!(!lacks(5, 1, 0) && !lacks(5, 3, 1) && !lacks(5, 3, 2));
+        assert!(!lacks(5, 5, 3), "that entry was not committed");
+        assert!(!lacks(4, 4, 1), "a deposed leader");
     }
 
     #[test]

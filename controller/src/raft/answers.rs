@@ -143,6 +143,9 @@ impl Answering for Answers {
                 if let Some(refusal) = unreadable(node, vote, records) {
                     return refusal;
                 }
+                if let Some(refusal) = contradicting(node, vote, entries.iter().map(|entry| entry.id).chain(previous)) {
+                    return refusal;
+                }
                 let entries = match entries.into_iter().map(to_raft_entry).collect::<io::Result<_>>() {
                     Ok(entries) => entries,
                     Err(error) => return refused(error),
@@ -206,6 +209,22 @@ fn unreadable<'a>(
         tracing::error!("This node cannot read the metadata that controller {} sends: {error}", leader.node.id);
     }
     Some(Answer::Refused(error))
+}
+
+/// The refusal of a leader that lacks entries which are committed here. This log may be their last copy, so it stays as it is.
+fn contradicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>) -> Option<Answer> {
+    const REASON: &str = "it has committed metadata that the active controller lacks";
+    if !node.peers.history.is_lacked_by(leader.term, ids) {
+        return None;
+    }
+    if node.peers.is_news(leader.node.id, REASON) {
+        tracing::error!(
+            "This node does not follow controller {}: {REASON}. An older copy of a disk has probably voted. Run \"milena storage \
+             recover --join\" on this node: it keeps the old metadata log aside",
+            leader.node.id
+        );
+    }
+    Some(refused(REASON))
 }
 
 fn voted(response: &VoteResponse<TypeConfig>) -> Answer {
