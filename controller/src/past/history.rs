@@ -67,7 +67,9 @@ impl LogEnd {
 fn lacks_committed(log: &View, term: u64, mut ids: impl Iterator<Item = LogId>) -> bool {
     let is_deposed = log.marks.vote.is_some_and(|vote| term < vote.term);
     let Some(committed) = log.marks.committed.max(log.marks.purged).filter(|_| !is_deposed) else { return false };
-    ids.any(|id| if id.index == committed.index { id != committed } else { id.index < committed.index && id > committed })
+    ids.any(
+        |id| if id.index == committed.index { id != committed } else { id.index < committed.index && id > committed },
+    )
 }
 
 fn checksum(entry: &Entry) -> u32 {

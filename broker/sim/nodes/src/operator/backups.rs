@@ -66,10 +66,21 @@ impl Operator {
         let _down = self.interrupt(id).await;
         forgiving(&self.cluster, || self.cluster.machine(id).restore(&copy));
         // The manual demands the command: no controller may recognise this copy, which may also have keys that were deleted since.
-        let needs_join = if self.voters.contains(&id) { is_running } else { self.cluster.world.has(Kind::Compaction) };
+        let needs_join = if self.voters.contains(&id) {
+            is_running || !self.is_refused_by_all(id, &copy)
+        } else {
+            self.cluster.world.has(Kind::Compaction)
+        };
         if needs_join {
             self.join(id).await;
         }
+    }
+
+    /// Whether each other voter knows of a later start of this node than `copy` does.
+    fn is_refused_by_all(&self, id: i32, copy: &SimDisk) -> bool {
+        let known = format!("other {} ", self.directory_ids[id as usize - 1]);
+        let mut others = self.voters.iter().filter(|other| **other != id);
+        others.all(|other| start_on(&self.cluster.machine(*other).disk(), &known) > start_on(copy, "own "))
     }
 
     /// Restores the metadata and the logs, each from a moment of its own. The manual's procedure follows.
@@ -140,4 +151,11 @@ impl Operator {
         }
         self.finish(&self.all()).await;
     }
+}
+
+/// The life and the number of the start in that line of a controller's file `starts` which begins with `prefix`.
+fn start_on(disk: &SimDisk, prefix: &str) -> Option<(u64, u64)> {
+    let text = String::from_utf8(disk.bytes(&Path::new(METADATA_LOG).join("starts"))?).ok()?;
+    let mut numbers = text.lines().find_map(|line| line.strip_prefix(prefix))?.split(' ').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
