@@ -82,7 +82,7 @@ async fn put_chunks(
             succeeded(put)?;
         }
         let read = crate::env::in_background("remote-upload", move || {
-            let chunk = closed.read(CHUNK_BYTES).map(|bytes| (writer.add(&bytes), Bytes::from(bytes)));
+            let chunk = closed.read(CHUNK_BYTES, Vec::new()).map(|bytes| (writer.add(&bytes), Bytes::from(bytes)));
             (closed, writer, chunk)
         });
         let chunk;

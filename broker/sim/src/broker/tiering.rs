@@ -70,7 +70,7 @@ impl Process {
 
         let (mut writer, mut writes) = (SegmentWriter::new(id, tier.end(), closed.timestamp), VecDeque::new());
         while !closed.is_read() {
-            let chunk = closed.read(CHUNK_BYTES).expect("the log is sound");
+            let chunk = closed.read(CHUNK_BYTES, Vec::new()).expect("the log is sound");
             writes.push_back((writer.add(&chunk), Bytes(chunk)));
         }
         let producers = reader.producers_at(closed.end_offset).expect("the log is sound");

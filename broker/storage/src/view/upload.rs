@@ -33,13 +33,16 @@ pub struct ClosedSegment {
 
 impl ClosedSegment {
     /// The next whole batches: at least one, and otherwise at most `bytes_max`. Empty at the end of the segment.
+    /// They replace the contents of `buffer`.
     ///
     /// # Errors
     /// Those of the disk; `Corrupt` for a wrong checksum, and for offsets that do not belong here.
-    pub fn read(&mut self, bytes_max: usize) -> Result<Vec<u8>, ReadError> {
+    pub fn read(&mut self, bytes_max: usize, buffer: Vec<u8>) -> Result<Vec<u8>, ReadError> {
         let (file, path) = (self.segment.log_file()?, self.segment.path(LOG));
         let mut scan = BatchScan::new(&*file, self.size).starting_at(self.position, PIECE_BYTES);
-        let mut bytes = Vec::with_capacity(bytes_max.min((self.size - self.position) as usize));
+        let mut bytes = buffer;
+        bytes.clear();
+        bytes.reserve_exact(bytes_max.min((self.size - self.position) as usize));
         while let Some(batch) = scan.next().map_err(|error| error.at(&path))? {
             if !bytes.is_empty() && bytes.len() + batch.bytes.len() > bytes_max {
                 break;

@@ -40,9 +40,9 @@ fn an_upload_begins_inside_a_segment_and_ends_at_its_bound() {
     assert!(reader.closed_segment(1, 1).unwrap().is_none() && reader.closed_segment(4, 5).unwrap().is_none());
 
     let mut rest = reader.closed_segment(1, 2).unwrap().unwrap();
-    assert_eq!((values_in(&rest.read(1_000).unwrap()), rest.is_read()), (owned(&[(1, "x")]), true));
+    assert_eq!((values_in(&rest.read(1_000, Vec::new()).unwrap()), rest.is_read()), (owned(&[(1, "x")]), true));
     let mut whole = reader.closed_segment(2, 5).unwrap().unwrap();
-    assert_eq!((values_in(&whole.read(1).unwrap()), whole.is_read()), (owned(&[(2, "x")]), false));
+    assert_eq!((values_in(&whole.read(1, vec![7; 1_000]).unwrap()), whole.is_read()), (owned(&[(2, "x")]), false));
     let batch_bytes = batch(NOW, &["x"]).len() as u64;
     assert_eq!((rest.newer_bytes, whole.newer_bytes), (3 * batch_bytes, batch_bytes));
 }
@@ -58,7 +58,7 @@ fn an_upload_notices_a_damaged_batch() {
         let mut bytes = sound.clone();
         bytes[position] ^= 4;
         disk.set_bytes(path, &bytes);
-        let read = log.reader().closed_segment(0, 5).and_then(|closed| closed.unwrap().read(1_000));
+        let read = log.reader().closed_segment(0, 5).and_then(|closed| closed.unwrap().read(1_000, Vec::new()));
         assert!(matches!(read, Err(ReadError::Corrupt(_))), "{position}: {read:?}");
     }
 }
