@@ -4,7 +4,10 @@
 //! ([`MessageView::as_batch_header`]). Reads in chunks, so that small batches cost no system call each. Bytes that are no batch end a walk with [`ScanError::Bad`], which says where; nothing
 //! is allocated that the file could not fill.
 
+pub(crate) mod chunk;
+
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use milena_protocol::legacy::MessageView;
@@ -127,30 +130,12 @@ impl<'a> BatchScan<'a> {
             return Ok(None);
         }
         self.fill(BATCH_HEADER_BYTES)?;
-        let header = header_of(self.rest()).map_err(|error| bad(position, &error))?;
-        let size = header.size_in_bytes();
-        if size as u64 > self.limit - position {
-            return Err(bad(position, "the batch reaches beyond the end of the file"));
-        }
-        self.fill(size)?;
+        let header = header_within(self.rest(), position..self.limit)?;
+        self.fill(header.size_in_bytes())?;
         let skip = (position - self.buffer_position) as usize;
-        let bytes = self.buffer.get(skip..).unwrap_or_default();
-        let (batch, crc_is_valid) = match BatchView::parse(bytes) {
-            Ok(batch) => (Some(batch), batch.crc_is_valid()),
-            Err(BatchError::OldMagic { .. }) => {
-                let message = MessageView::parse(bytes).map_err(|error| bad(position, &error))?;
-                (None, message.crc_is_valid())
-            }
-            Err(error) => return Err(bad(position, &error)),
-        };
-        if !crc_is_valid {
-            return Err(bad(position, "the batch has a wrong checksum"));
-        }
-        if header.last_offset_delta < 0 || header.base_offset < 0 || header.last_offset() < header.base_offset {
-            return Err(bad(position, "the batch has impossible offsets"));
-        }
-        self.position = position + size as u64;
-        Ok(Some(ScannedBatch { position, header, batch, bytes: bytes.get(..size).unwrap_or_default() }))
+        let batch = verify(self.buffer.get(skip..).unwrap_or_default(), position, header)?;
+        self.position += batch.bytes.len() as u64;
+        Ok(Some(batch))
     }
 
     /// What is read already and not walked over: whole batches and perhaps a part of one, none of it verified.
@@ -185,6 +170,34 @@ impl<'a> BatchScan<'a> {
         self.buffer.truncate(filled);
         Ok(())
     }
+}
+
+/// The header at the start of `bytes`, which were read from `range` of a file. Its batch must end within that range.
+fn header_within(bytes: &[u8], range: Range<u64>) -> Result<BatchHeader, ScanError> {
+    let header = header_of(bytes).map_err(|error| bad(range.start, &error))?;
+    if header.size_in_bytes() as u64 > range.end - range.start {
+        return Err(bad(range.start, "the batch reaches beyond the end of the file"));
+    }
+    Ok(header)
+}
+
+/// Checks the checksum and the offsets of the batch at the start of `bytes`.
+fn verify(bytes: &[u8], position: u64, header: BatchHeader) -> Result<ScannedBatch<'_>, ScanError> {
+    let (batch, crc_is_valid) = match BatchView::parse(bytes) {
+        Ok(batch) => (Some(batch), batch.crc_is_valid()),
+        Err(BatchError::OldMagic { .. }) => {
+            let message = MessageView::parse(bytes).map_err(|error| bad(position, &error))?;
+            (None, message.crc_is_valid())
+        }
+        Err(error) => return Err(bad(position, &error)),
+    };
+    if !crc_is_valid {
+        return Err(bad(position, "the batch has a wrong checksum"));
+    }
+    if header.last_offset_delta < 0 || header.base_offset < 0 || header.last_offset() < header.base_offset {
+        return Err(bad(position, "the batch has impossible offsets"));
+    }
+    Ok(ScannedBatch { position, header, batch, bytes: bytes.get(..header.size_in_bytes()).unwrap_or_default() })
 }
 
 /// The header at the start of `bytes`; the branch for old messages lies behind the one that fails for today's batches.

@@ -7,11 +7,10 @@ use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{Offset, Timestamp};
 
 use super::LogReader;
-use crate::disk::PIECE_BYTES;
 use crate::error::{CorruptFile, DiskError, ReadError};
 use crate::producer_state::ProducerState;
 use crate::retention::SegmentSummary;
-use crate::scan::BatchScan;
+use crate::scan::chunk::ChunkScan;
 use crate::segment::{LOG, SNAPSHOT, Segment};
 use crate::{replay, snapshot};
 
@@ -39,21 +38,15 @@ impl ClosedSegment {
     /// Those of the disk; `Corrupt` for a wrong checksum, and for offsets that do not belong here.
     pub fn read(&mut self, bytes_max: usize, buffer: Vec<u8>) -> Result<Vec<u8>, ReadError> {
         let (file, path) = (self.segment.log_file()?, self.segment.path(LOG));
-        let mut scan = BatchScan::new(&*file, self.size).starting_at(self.position, PIECE_BYTES);
-        let mut bytes = buffer;
-        bytes.clear();
-        bytes.reserve_exact(bytes_max.min((self.size - self.position) as usize));
+        let mut scan = ChunkScan::new(&*file, self.position..self.size, bytes_max, buffer);
         while let Some(batch) = scan.next().map_err(|error| error.at(&path))? {
-            if !bytes.is_empty() && bytes.len() + batch.bytes.len() > bytes_max {
-                break;
-            }
             if batch.header.base_offset < self.next_offset || batch.header.last_offset() >= self.end_offset {
                 let reason = "the batch has offsets that do not belong here".to_owned();
                 return Err(CorruptFile { path, position: batch.position, reason }.into());
             }
-            bytes.extend_from_slice(batch.bytes);
             self.next_offset = batch.header.next_offset();
         }
+        let bytes = scan.into_bytes();
         self.position += bytes.len() as u64;
         Ok(bytes)
     }
