@@ -4,6 +4,7 @@
 //! move the local start, and may be aborted at any step: only a commit in the metadata makes anything true.
 //! `docs/tiering-inside.md` has the rules. A broker without a store runs none of this.
 
+mod buffers;
 mod deleted;
 mod gap;
 mod garbage;
@@ -126,6 +127,7 @@ async fn watch_store(duties: &Duties) {
             }
         }
         remote.forget_idle();
+        duties.buffers.free_spare();
         sleep(PROBE_FAILING).await;
     }
 }

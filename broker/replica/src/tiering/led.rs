@@ -9,16 +9,14 @@ use milena_metadata::record::{Tier, TierRecord};
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::{LogReader, ReadError, Reason};
 use milena_tier::{Catalog, ObjectId, retained_start};
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use uuid::Uuid;
 
+use super::buffers::Buffers;
 use crate::node::ReplicaNode;
 use crate::remote::{Gate, Inside, Remote, TierError};
 use crate::replica::partition::{Partition, PartitionError, Refusal};
 
-/// Chunks that all uploads together hold in memory.
-const CHUNKS_IN_MEMORY: usize = 8;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMIT_PAUSE: Duration = Duration::from_millis(200);
 /// Longer delays count as this one, which no clock overflows with.
@@ -30,13 +28,12 @@ pub(super) struct Duties {
     pub(super) remote: Arc<Remote>,
     pub(super) copiers: Gate,
     removers: Gate,
-    pub(super) chunks: Arc<Semaphore>,
+    pub(super) buffers: Buffers,
 }
 
 impl Duties {
     pub(super) fn new(node: Arc<ReplicaNode>, remote: Arc<Remote>) -> Self {
-        let chunks = Arc::new(Semaphore::new(CHUNKS_IN_MEMORY));
-        Self { node, remote, copiers: Gate::default(), removers: Gate::default(), chunks }
+        Self { node, remote, copiers: Gate::default(), removers: Gate::default(), buffers: Buffers::new() }
     }
 
     /// The newest metadata. It has every change of the tiers by earlier leaders.

@@ -77,12 +77,12 @@ async fn put_chunks(
 ) -> Result<SegmentWriter, PartitionError> {
     let (duties, place) = (&led.duties, led.partition.place());
     while !closed.is_read() {
-        let memory = Arc::clone(&duties.chunks).acquire_owned().await;
+        let (permit, buffer) = duties.buffers.take().await;
         while let Some(put) = puts.try_join_next() {
             succeeded(put)?;
         }
         let read = crate::env::in_background("remote-upload", move || {
-            let chunk = closed.read(CHUNK_BYTES, Vec::new()).map(|bytes| (writer.add(&bytes), Bytes::from(bytes)));
+            let chunk = closed.read(CHUNK_BYTES, buffer).map(|bytes| (writer.add(&bytes), Bytes::from(bytes)));
             (closed, writer, chunk)
         });
         let chunk;
@@ -91,10 +91,11 @@ async fn put_chunks(
 
         duties.remote.pace_upload(bytes.len()).await;
         written.push(object);
-        let remote = Arc::clone(&duties.remote);
+        let duties = Arc::clone(duties);
         puts.spawn(async move {
-            let _memory = memory;
-            Ok(remote.put(place, object, bytes).await?)
+            let outcome = duties.remote.put(place, object, bytes.clone()).await;
+            duties.buffers.give_back(permit, bytes);
+            outcome.map_err(TierError::from)
         });
     }
     Ok(writer)
