@@ -358,7 +358,12 @@ impl<'a> BatchView<'a> {
 
     /// The checksum the bytes should carry.
     pub fn computed_crc(&self) -> u32 {
-        crate::checksum::crc32c(self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default())
+        crate::checksum::crc32c(self.checksummed_bytes())
+    }
+
+    /// The bytes that the checksum covers: from the attributes to the end.
+    pub fn checksummed_bytes(&self) -> &'a [u8] {
+        self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default()
     }
 }
 
