@@ -145,7 +145,7 @@ impl SegmentWriter {
         Self { segment, last_epoch: -1, chunks: Vec::new() }
     }
 
-    /// Adds whole batches as the next chunk, and returns its object.
+    /// Adds whole batches as the next chunk, and returns its object. The caller has verified their checksums.
     pub fn add(&mut self, batches: &[u8]) -> Object {
         let segment = &mut self.segment;
         let mut max_timestamp = -1;
@@ -161,7 +161,7 @@ impl SegmentWriter {
             end: segment.extent.end,
             max_timestamp,
             bytes: batches.len() as u32,
-            checksum: milena_protocol::checksum::crc32c(batches),
+            checksum: crate::checksum::of_verified(batches),
         });
         segment.max_timestamp = segment.max_timestamp.max(max_timestamp);
         segment.extent.bytes += batches.len() as u64;

@@ -7,6 +7,7 @@
 //! No object is ever overwritten. `docs/tiering-inside.md` has the reasons. Absent: the store, clocks, randomness.
 
 mod catalog;
+mod checksum;
 mod index;
 mod object;
 mod rules;
