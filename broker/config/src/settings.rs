@@ -126,7 +126,10 @@ settings! {
     replica_socket_receive_buffer_bytes: Option<u32> = u32::try_from(values.int("replica.socket.receive.buffer.bytes"))
         .ok()
         .filter(|bytes| ![0, KAFKAS_REPLICA_BUFFER_BYTES].contains(bytes)),
-    num_replica_fetchers: u8 = values.int("num.replica.fetchers").clamp(1, u8::MAX.into()) as u8,
+    /// `None` if the key is not set: the number then follows the cores.
+    num_replica_fetchers: Option<u8> = set
+        .contains_key("num.replica.fetchers")
+        .then(|| values.int("num.replica.fetchers").clamp(1, u8::MAX.into()) as u8),
     /// As many as there are log dirs if it is not set.
     num_replica_alter_log_dirs_threads: Option<i64> = values.optional_long("num.replica.alter.log.dirs.threads"),
     num_recovery_threads_per_data_dir: i32 = values.int("num.recovery.threads.per.data.dir"),

@@ -10,13 +10,13 @@
 
 mod fetcher;
 mod in_sync;
+mod lanes;
 mod messages;
 mod throttled;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_metadata::image::FETCH_LANES;
 use milena_protocol::fetch_request::Lane;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -24,6 +24,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::brokers::Brokers;
 use crate::node::ReplicaNode;
 use fetcher::Fetcher;
+use lanes::Machine;
 
 /// Runs until `stop` turns true. Owned by `Broker`.
 pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {
@@ -32,6 +33,7 @@ pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch:
     duties.spawn(in_sync::look_after_followers(Arc::clone(&node)));
     let (host, mut settings, mut metadata) = (node.replicas.host(), node.live.changes(), node.replicas.changes());
     let mut fetchers: BTreeMap<i32, Vec<AbortHandle>> = BTreeMap::new();
+    let machine = Machine::of_this_process();
     loop {
         let mut may_be_stuck = false;
         tokio::select! {
@@ -48,7 +50,7 @@ pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch:
 
         while duties.try_join_next().is_some() {}
         for (&leader, tasks) in &mut fetchers {
-            let count = lanes(&node, leader);
+            let count = lanes::count(&node, machine, leader);
             if tasks.len() == usize::from(count) && !may_be_stuck {
                 continue;
             }
@@ -60,10 +62,4 @@ pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch:
         }
     }
     duties.shutdown().await;
-}
-
-/// `num.replica.fetchers`. A leader of an earlier release has one session for each follower.
-fn lanes(node: &ReplicaNode, leader: i32) -> u8 {
-    let has_lanes = node.image().brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES));
-    if has_lanes { node.settings().num_replica_fetchers } else { 1 }
 }
