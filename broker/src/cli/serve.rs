@@ -5,10 +5,12 @@ use std::{convert::Infallible, future::pending, process::ExitCode, time::Duratio
 use futures_util::future::OptionFuture;
 use milena_config::{Advertised, Loaded, ServerConfig, Sources, load};
 use milena_metadata::scram::ScramMechanism;
+use milena_replica::process_memory::memory_of_this_process;
 use milena_server::{
     Broker, descriptors,
     logging::{self, Levels, lifecycle},
 };
+use milena_storage::validate::provide_decompression_buffers;
 use tokio::time::timeout;
 
 use crate::monitoring::{Defaults, Monitoring, Ports};
@@ -49,6 +51,7 @@ pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
     milena_replica::process_memory::limit_arenas(cores);
     // One thread is always kept from writing: it serves while a disk hangs.
     let threads = cores + 1;
+    provide_decompression_buffers(threads, memory_of_this_process());
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = match builder.worker_threads(threads).enable_all().thread_name("milena").build() {
         Ok(runtime) => runtime,

@@ -18,12 +18,11 @@
 
 mod error;
 mod message_set;
+mod scratch;
 mod walk;
 
 #[cfg(test)]
 mod tests;
-
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::BytesMut;
 use milena_protocol::compression::{self, Codec, CompressionError, Level};
@@ -33,9 +32,10 @@ use milena_protocol::record_batch::{
 };
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 pub use self::error::{RecordFault, RecordRejection, RecordTooLarge, Rejections, ValidationError};
+pub use self::scratch::provide_decompression_buffers;
 use self::walk::{Walked, walk};
 use crate::append_origin::AppendOrigin;
 use crate::log_config::{CompressionType, LogConfig};
@@ -50,16 +50,11 @@ const DECOMPRESSED_BYTES_MAX: usize = 100 * 1024 * 1024;
 /// Decompressed size above which batches are handled one at a time ([`LARGE_BATCH`]), so that many small requests together
 /// cannot fill the memory.
 pub(crate) const DECOMPRESSED_BYTES_AT_ONCE: usize = 8 * 1024 * 1024;
-/// Number of buffers for decompressed records: how many threads are likely to validate at the same time.
-const SCRATCHES: usize = 8;
 /// Maximum size of a buffer for decompressed records that is kept for the next batch.
 const SCRATCH_BYTES_KEPT: usize = 4 * 1024 * 1024;
 
 /// Held while a thread decompresses a batch above [`DECOMPRESSED_BYTES_AT_ONCE`].
 pub(crate) static LARGE_BATCH: Mutex<()> = Mutex::new(());
-
-static SCRATCH: [Mutex<Vec<u8>>; SCRATCHES] = [const { Mutex::new(Vec::new()) }; SCRATCHES];
-static NEXT_SCRATCH: AtomicUsize = AtomicUsize::new(0);
 
 /// How `compression.type` wants batches to be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -430,7 +425,7 @@ fn with_scratch<T>(
     decompress: impl Fn(usize, &mut Vec<u8>) -> Result<T, ValidationError>,
 ) -> Result<T, ValidationError> {
     let bytes_max = config.decompressed_bytes_max;
-    let mut scratch = free_scratch();
+    let mut scratch = scratch::lock();
     let result = decompress(bytes_max.min(DECOMPRESSED_BYTES_AT_ONCE), &mut scratch);
     if scratch.capacity() > SCRATCH_BYTES_KEPT {
         *scratch = Vec::new();
@@ -441,14 +436,6 @@ fn with_scratch<T>(
         return decompress(bytes_max, &mut Vec::new());
     }
     result
-}
-
-/// A buffer that nobody uses, or, where all are used, the next one that is given back in turn.
-fn free_scratch() -> MutexGuard<'static, Vec<u8>> {
-    SCRATCH.iter().find_map(Mutex::try_lock).unwrap_or_else(|| {
-        let turn = NEXT_SCRATCH.fetch_add(1, Ordering::Relaxed);
-        SCRATCH[turn % SCRATCHES].lock()
-    })
 }
 
 /// The same records as a new batch: offsets 0 to n-1, another codec, everything else kept.
