@@ -12,8 +12,11 @@
 
 #![expect(clippy::inline_always, reason = "a call for each field of a record doubles the cost of a survey")]
 
+mod survey;
+
 use bytes::{BufMut, BytesMut};
 
+pub use self::survey::{Survey, checksum_and_survey, survey};
 use crate::compression::{self, Codec, CompressionError, Level};
 use crate::record_batch::{Attributes, BATCH_HEADER_BYTES, BatchHeader, LOG_OVERHEAD, TimestampType, recompute_crc};
 use crate::types::{
@@ -133,34 +136,6 @@ pub fn largest_size(mut bytes: &[u8], count: usize) -> usize {
         Some(size)
     });
     sizes.take(count).max().unwrap_or(0)
-}
-
-/// What holds for all records of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Survey {
-    /// The smallest timestamp delta; `i64::MAX` without records.
-    pub timestamp_delta_min: i64,
-    /// The largest timestamp delta; `i64::MIN` without records.
-    pub timestamp_delta_max: i64,
-    /// Whether the offset deltas are 0, 1, 2 …
-    pub offsets_in_order: bool,
-    /// Whether every record has a key.
-    pub has_keys: bool,
-}
-
-/// Checks the structure of the records as [`records`] does, in one tight loop. `None` if it is broken.
-#[inline(never)]
-pub fn survey(mut bytes: &[u8], count: i32) -> Option<Survey> {
-    let mut survey =
-        Survey { timestamp_delta_min: i64::MAX, timestamp_delta_max: i64::MIN, offsets_in_order: true, has_keys: true };
-    for index in 0..count {
-        let record = read_record(&mut bytes).ok()?;
-        survey.timestamp_delta_min = survey.timestamp_delta_min.min(record.timestamp_delta);
-        survey.timestamp_delta_max = survey.timestamp_delta_max.max(record.timestamp_delta);
-        survey.offsets_in_order &= record.offset_delta == index;
-        survey.has_keys &= record.key.is_some();
-    }
-    bytes.is_empty().then_some(survey)
 }
 
 /// Iterator of [`records`].

@@ -11,7 +11,7 @@
 //! place              base offset and leader epoch, under the append lock      LogValidator
 //! ```
 //!
-//! Validating an uncompressed batch takes one pass for the checksum and one over the records, without allocations. A
+//! Validating an uncompressed batch takes one pass for the checksum and the records together, without allocations. A
 //! compressed one is decompressed into one of a few shared buffers. `message_set` converts the message sets of old clients
 //! (magic 0 and 1) to one batch. Absent: producer state, high watermarks, files.
 //! Kafka keeps wrong inner offsets of an uncompressed batch; Milena corrects them, because readers rely on them.
@@ -30,7 +30,7 @@ use milena_protocol::legacy::MessageView;
 use milena_protocol::record_batch::{
     self, BATCH_HEADER_BYTES, BatchError, BatchHeader, BatchView, TimestampType, batches,
 };
-use milena_protocol::records::BatchBuilder;
+use milena_protocol::records::{BatchBuilder, checksum_and_survey, survey};
 use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
 use parking_lot::Mutex;
 
@@ -211,7 +211,9 @@ pub fn prepare(
         return Err(ValidationError::BaseOffsetNotZero { base_offset: header.base_offset });
     }
     check_message_size(size, config)?;
-    let computed = view.computed_crc();
+    // The survey reports no error, so a wrong checksum comes before any fault of a record.
+    let is_uncompressed = header.attributes.codec() == Ok(Codec::None);
+    let (computed, surveyed) = if is_uncompressed { checksum_and_survey(&view) } else { (view.computed_crc(), None) };
     if computed != header.crc && !planted::is(Bug::SkipCrcOfProducers) {
         return Err(ValidationError::WrongCrc { stored: header.crc, computed });
     }
@@ -222,18 +224,18 @@ pub fn prepare(
     let (target, level) = config.compression.of(source);
     // A control batch is stored as its coordinator wrote it.
     let keeps_codec = source == target || (source == Codec::None && header.attributes.is_control());
-    let walk_then_rebuild = |uncompressed: &[u8]| {
-        let walked = walk(uncompressed, &header, config, now)?;
+    let walk_then_rebuild = |uncompressed: &[u8], surveyed| {
+        let walked = walk(uncompressed, surveyed, &header, config, now)?;
         if keeps_codec && walked.offsets_in_order {
             return Ok((walked, None));
         }
         let rebuilt = rebuild(uncompressed, &header, target, level, config.timestamp_type, now)?;
         Ok((walked, Some(rebuilt)))
     };
-    let (walked, rebuilt) = if source == Codec::None {
-        walk_then_rebuild(view.record_bytes())?
+    let (walked, rebuilt) = if is_uncompressed {
+        walk_then_rebuild(view.record_bytes(), surveyed)?
     } else {
-        with_decompressed(source, &view, config, walk_then_rebuild)?
+        with_decompressed(source, &view, config, |plain| walk_then_rebuild(plain, survey(plain, header.records_count)))?
     };
     let is_rebuilt = rebuilt.is_some();
     if let Some(batch) = rebuilt {

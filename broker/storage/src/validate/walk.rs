@@ -1,7 +1,7 @@
 //! The walk over a batch's records: structure, keys, timestamps, order of offsets; nothing is allocated for a good one.
 
 use milena_protocol::record_batch::{BatchHeader, TimestampType};
-use milena_protocol::records::{RecordView, records, survey};
+use milena_protocol::records::{RecordView, Survey, records};
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
 
 use super::ValidateConfig;
@@ -17,13 +17,15 @@ pub(super) struct Walked {
 }
 
 /// Walk over the records of a batch. Every bad record is named, but a broken structure ends the walk at once.
+/// `survey` is that of the same records; `None` if their structure is broken.
 pub(super) fn walk(
     uncompressed: &[u8],
+    survey: Option<Survey>,
     header: &BatchHeader,
     config: &ValidateConfig<'_>,
     now: Timestamp,
 ) -> Result<Walked, ValidationError> {
-    match walk_good_batch(uncompressed, header, config, now) {
+    match survey.and_then(|survey| walk_good_batch(survey, header, config, now)) {
         Some(walked) => Ok(walked),
         None => walk_each_record(uncompressed, header, config, now),
     }
@@ -31,12 +33,11 @@ pub(super) fn walk(
 
 /// The usual batch is judged by its earliest and its latest timestamp. `None` if a record may be bad.
 fn walk_good_batch(
-    uncompressed: &[u8],
+    survey: Survey,
     header: &BatchHeader,
     config: &ValidateConfig<'_>,
     now: Timestamp,
 ) -> Option<Walked> {
-    let survey = survey(uncompressed, header.records_count)?;
     let first = header.base_timestamp.checked_add(survey.timestamp_delta_min)?;
     let last = header.base_timestamp.checked_add(survey.timestamp_delta_max)?;
     let is_in_range = |timestamp| {
@@ -116,7 +117,7 @@ pub(super) fn timestamp_out_of_range(
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::records::BatchBuilder;
+    use milena_protocol::records::{BatchBuilder, survey};
     use milena_protocol::{BatchView, TopicPartition};
     use proptest::prelude::*;
 
@@ -148,7 +149,8 @@ mod tests {
                 ..ValidateConfig::new(&name, &LogConfig::default())
             };
 
-            let short = walk_good_batch(&bytes, view.header(), &config, 5);
+            let surveyed = survey(&bytes, view.header().records_count);
+            let short = surveyed.and_then(|surveyed| walk_good_batch(surveyed, view.header(), &config, 5));
             if short.is_some() || (damage.is_none() && records.iter().all(|(timestamp, _)| *timestamp >= 0)) {
                 prop_assert_eq!(short, walk_each_record(&bytes, view.header(), &config, 5).ok());
             }
