@@ -66,7 +66,7 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
     for (id, member) in &members {
         let mut assignment = MemberAssignment::default();
         for (topic_id, partition) in member.assigned.keys() {
-            assignment.or_default(topic_id).insert(*partition);
+            assignment.or_default(topic_id).push(*partition);
         }
         draft.push(target::record(name, id, &assignment));
     }

@@ -181,7 +181,13 @@ impl ConsumerGroup {
                 self.assignment_timestamp = value.map_or_else(Timestamp::default, |value| value.assignment_timestamp);
             }
             GroupRecord::ConsumerGroupTargetAssignmentMember { member: id, value: Some(topics), .. } => {
-                let target = topics.iter().map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()));
+                let target = topics.iter().map(|topic| {
+                    // Kafka writes them in the order of a hash table.
+                    let mut partitions = topic.partitions.clone();
+                    partitions.sort_unstable();
+                    partitions.dedup();
+                    (topic.topic_id, partitions)
+                });
                 self.target_assignment.insert(Arc::clone(id), Arc::new(target.collect()));
             }
             GroupRecord::ConsumerGroupTargetAssignmentMember { member: id, value: None, .. } => {

@@ -82,9 +82,9 @@ impl<'a> Subscriptions<'a> {
 
 /// The record of a member's part.
 pub(super) fn record(group: &Arc<str>, member: &Arc<str>, assignment: &MemberAssignment) -> GroupRecord {
-    let topic = |(topic_id, partitions): (&Uuid, &BTreeSet<i32>)| TopicPartitions {
+    let topic = |(topic_id, partitions): (&Uuid, &Vec<i32>)| TopicPartitions {
         topic_id: *topic_id,
-        partitions: partitions.iter().copied().collect(),
+        partitions: partitions.clone(),
         assignment_epochs: Vec::new(),
     };
     let value = Some(assignment.iter().map(topic).collect());

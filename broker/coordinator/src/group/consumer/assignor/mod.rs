@@ -17,12 +17,12 @@ use uuid::Uuid;
 use crate::small_map::SmallMap;
 use crate::weight::Weigh;
 
-/// Topic id → partitions; a topic without partitions is not there.
-pub type MemberAssignment = SmallMap<Uuid, BTreeSet<i32>>;
+/// Topic id → partitions, ascending and without repeats; a topic without partitions is not there.
+pub type MemberAssignment = SmallMap<Uuid, Vec<i32>>;
 
 impl Weigh for MemberAssignment {
     fn weight(&self) -> usize {
-        self.values().map(|partitions| 130 + 10 * partitions.len()).sum()
+        self.values().map(|partitions| 130 + size_of::<i32>() * partitions.len()).sum()
     }
 }
 

@@ -43,7 +43,8 @@ mod golden {
     /// `id:partition.partition+id:…`
     fn assignment(text: &str) -> MemberAssignment {
         let topics = list(text, '+').map(|topic| topic.split_once(':').unwrap());
-        topics.map(|(id, partitions)| (uuid(id), list(partitions, '.').map(|p| p.parse().unwrap()).collect())).collect()
+        let numbers = |text: &str| list(text, '.').map(|number| number.parse().unwrap()).collect::<BTreeSet<i32>>();
+        topics.map(|(id, partitions)| (uuid(id), Vec::from_iter(numbers(partitions)))).collect()
     }
 
     fn member(text: &str) -> (Arc<str>, Member) {
@@ -80,8 +81,9 @@ mod golden {
 fn group(is_homogeneous: bool) -> impl Strategy<Value = (BTreeMap<Uuid, i32>, Members)> {
     let ids = (0..5).map(|topic| Uuid::from_u128(7 << topic)).collect::<Vec<_>>();
     let subscription = subsequence(ids.clone(), 0..=5).prop_map(|ids| Arc::new(BTreeSet::from_iter(ids)));
-    let assignment = btree_map(proptest::sample::select(ids.clone()), btree_set(-1..20, 1..6), 0..4)
-        .prop_map(MemberAssignment::from_iter);
+    let partitions = btree_set(-1..20, 1..6).prop_map(Vec::<i32>::from_iter);
+    let assignment =
+        btree_map(proptest::sample::select(ids.clone()), partitions, 0..4).prop_map(MemberAssignment::from_iter);
     let instance_id = proptest::option::of("[a-z]{2}");
     let member = (instance_id, subscription.clone(), assignment);
     let member =
@@ -97,7 +99,7 @@ fn group(is_homogeneous: bool) -> impl Strategy<Value = (BTreeMap<Uuid, i32>, Me
 }
 
 fn size(assignment: &MemberAssignment) -> usize {
-    assignment.values().map(BTreeSet::len).sum()
+    assignment.values().map(Vec::len).sum()
 }
 
 /// The members with what they were given; those in `leaving` are gone.
@@ -150,7 +152,9 @@ proptest! {
         let before = next(&members, assign(Assignor::Uniform, &topics, &members), &leaving);
         for (member, after) in before.values().zip(assign(Assignor::Uniform, &topics, &before).values()) {
             let loses = |from: &MemberAssignment, to: &MemberAssignment| {
-                from.iter().any(|(topic, partitions)| to.get(topic).is_none_or(|others| !partitions.is_subset(others)))
+                from.iter().any(|(topic, partitions)| {
+                    to.get(topic).is_none_or(|others| partitions.iter().any(|partition| !others.contains(partition)))
+                })
             };
             prop_assert!(!(loses(&member.assignment, after) && loses(after, &member.assignment)));
         }

@@ -220,6 +220,17 @@ fn a_new_coordinator_knows_what_the_old_one_wrote_and_begins_sessions_anew() {
 }
 
 #[test]
+fn a_target_assignment_is_the_same_in_whatever_order_its_record_has_the_partitions() {
+    use crate::group::record::{GroupRecord, TopicPartitions};
+
+    let topic = TopicPartitions { partitions: vec![16, 1, 16, 2], ..TopicPartitions::default() };
+    let (topic_id, value) = (topic.topic_id, Some(vec![topic]));
+    let mut group = super::ConsumerGroup::default();
+    group.apply(&GroupRecord::ConsumerGroupTargetAssignmentMember { group: "group".into(), member: "1".into(), value });
+    assert_eq!(group.target_assignment("1").unwrap().get(&topic_id), Some(&vec![1, 2, 16]));
+}
+
+#[test]
 fn describes_members_with_what_they_own_and_what_they_are_to_own() {
     let mut groups = groups(&[("a", 2)]);
     let (mut one, mut two) = (Consumer::new("1", &["a"]), Consumer::new("2", &["a"]));

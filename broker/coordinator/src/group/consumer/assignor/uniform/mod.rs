@@ -6,8 +6,8 @@
 mod heterogeneous;
 mod homogeneous;
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -79,12 +79,15 @@ impl Draft {
     }
 
     fn finish(self, group: &GroupSpec<'_>) -> GroupAssignment {
-        let mut members = vec![BTreeMap::<Uuid, BTreeSet<i32>>::new(); self.sizes.len()];
+        let mut members = vec![BTreeMap::<Uuid, Vec<i32>>::new(); self.sizes.len()];
         for topic in self.topics {
-            for (partition, owner) in (0..).zip(topic.owners) {
-                if let Some(owner) = owner {
-                    members[owner].entry(topic.id).or_default().insert(partition);
+            let mut start = 0;
+            for run in topic.owners.chunk_by(|one, next| one == next) {
+                let end = start + run.len() as i32;
+                if let Some(owner) = run[0] {
+                    members[owner].entry(topic.id).or_default().extend(start..end);
                 }
+                start = end;
             }
         }
         group.members.keys().cloned().zip(members.into_iter().map(MemberAssignment::from_iter)).collect()
