@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use milena_protocol::Timestamp;
 
-use super::member::{Member, OwnedPartitions};
+use super::member::Member;
+use super::owned::OwnedPartitions;
 use super::reconcile::{Report, next_step};
 use super::regex::Resolution;
 use super::state::ConsumerGroup;
@@ -195,7 +196,7 @@ impl Draft<'_> {
         let member = Member {
             epoch: super::member::LEAVE_FOR_A_WHILE_EPOCH,
             assigned: member.assigned.keys().map(|partition| (*partition, 0)).collect(),
-            pending_revocation: OwnedPartitions::new(),
+            pending_revocation: OwnedPartitions::default(),
             ..Member::clone(member)
         };
         self.push(member.assignment_record(&self.name, id));

@@ -14,13 +14,13 @@ use milena_protocol::kafka_uuid;
 use super::assignor::Assignor;
 use super::draft::Draft;
 use super::fence::fence;
-use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH, Member, OwnedPartitions};
+use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH, Member};
+use super::owned::OwnedPartitions;
 use super::reconcile::Report;
 use super::state::ConsumerGroup;
 use super::{migration, target};
 use crate::group::config::GroupKind;
 use crate::group::error::GroupError;
-use crate::group::modern::grouped;
 use crate::group::record::ConsumerGroupMemberMetadataValue;
 use crate::group::request::GroupReply;
 use crate::group::settings::GroupSettings;
@@ -288,8 +288,10 @@ fn new_metadata(
 }
 
 fn to_response(partitions: &OwnedPartitions) -> Assignment {
-    let topic = |(topic_id, partitions)| TopicPartitions::default().with_topic_id(topic_id).with_partitions(partitions);
-    Assignment::default().with_topic_partitions(grouped(partitions.keys().copied()).map(topic).collect())
+    let topics = partitions.to_record().into_iter();
+    let topics =
+        topics.map(|topic| TopicPartitions::default().with_topic_id(topic.topic_id).with_partitions(topic.partitions));
+    Assignment::default().with_topic_partitions(topics.collect())
 }
 
 /// A member leaves, for good or for a while.

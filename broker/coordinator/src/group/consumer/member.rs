@@ -2,21 +2,16 @@
 //!
 //! Source: `ConsumerGroupMember`, `MemberState`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::owned::OwnedPartitions;
 use super::regex::{self, TOPIC_WEIGHT};
-use crate::group::record::{
-    ConsumerGroupMemberMetadataValue, CurrentMemberAssignmentValue, GroupRecord, TopicPartitions,
-};
+use crate::group::record::{ConsumerGroupMemberMetadataValue, CurrentMemberAssignmentValue, GroupRecord};
 use crate::weight::{self, Weigh};
 
 pub(super) use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
-
-/// Topic id and partition → the member epoch at which the member got it (KIP-1251).
-pub(super) type OwnedPartitions = BTreeMap<(Uuid, i32), i32>;
 
 /// How far a member has come on its way to the target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,8 +79,8 @@ impl Default for Member {
             epoch: JOIN_EPOCH,
             previous_epoch: -1,
             state: MemberState::Stable,
-            assigned: OwnedPartitions::new(),
-            pending_revocation: OwnedPartitions::new(),
+            assigned: OwnedPartitions::default(),
+            pending_revocation: OwnedPartitions::default(),
         }
     }
 }
@@ -134,8 +129,8 @@ impl Member {
                 member_epoch: self.epoch,
                 previous_member_epoch: self.previous_epoch,
                 state: self.state.id(),
-                assigned_partitions: to_record(&self.assigned),
-                partitions_pending_revocation: to_record(&self.pending_revocation),
+                assigned_partitions: self.assigned.to_record(),
+                partitions_pending_revocation: self.pending_revocation.to_record(),
             }),
         }
     }
@@ -147,8 +142,8 @@ impl Member {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
             state: MemberState::from_id(value.state),
-            assigned: from_record(&value.assigned_partitions, value.member_epoch),
-            pending_revocation: from_record(&value.partitions_pending_revocation, value.member_epoch),
+            assigned: OwnedPartitions::from_record(&value.assigned_partitions, value.member_epoch),
+            pending_revocation: OwnedPartitions::from_record(&value.partitions_pending_revocation, value.member_epoch),
         }
     }
 }
@@ -175,32 +170,6 @@ impl Weigh for Member {
     }
 }
 
-fn to_record(partitions: &OwnedPartitions) -> Vec<TopicPartitions> {
-    let mut topics: Vec<TopicPartitions> = Vec::new();
-    for ((topic_id, partition), epoch) in partitions {
-        if topics.last().is_none_or(|topic| topic.topic_id != *topic_id) {
-            topics.push(TopicPartitions { topic_id: *topic_id, ..TopicPartitions::default() });
-        }
-        let topic = topics.last_mut().expect("one was just pushed if there was none");
-        topic.partitions.push(*partition);
-        topic.assignment_epochs.push(*epoch);
-    }
-    topics
-}
-
-/// Records from before 4.3 have no epochs: then the member has had its partitions since its own epoch.
-fn from_record(topics: &[TopicPartitions], member_epoch: i32) -> OwnedPartitions {
-    let mut partitions = OwnedPartitions::new();
-    for topic in topics {
-        let epochs = Some(&topic.assignment_epochs).filter(|epochs| epochs.len() == topic.partitions.len());
-        for (index, partition) in topic.partitions.iter().enumerate() {
-            let epoch = epochs.map_or(member_epoch.max(0), |epochs| epochs[index]);
-            partitions.insert((topic.topic_id, *partition), epoch);
-        }
-    }
-    partitions
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -212,8 +181,8 @@ mod tests {
             epoch: 7,
             previous_epoch: 6,
             state: MemberState::UnrevokedPartitions,
-            assigned: OwnedPartitions::from([((one, 0), 3), ((one, 2), 7), ((two, 0), 7)]),
-            pending_revocation: OwnedPartitions::from([((two, 1), 5)]),
+            assigned: OwnedPartitions::from(vec![((one, 0), 3), ((one, 2), 7), ((two, 0), 7)]),
+            pending_revocation: OwnedPartitions::from(vec![((two, 1), 5)]),
             ..Member::default()
         };
         let GroupRecord::ConsumerGroupCurrentMemberAssignment { value: Some(value), .. } =
@@ -223,12 +192,5 @@ mod tests {
         };
         assert_eq!(value.assigned_partitions.len(), 2);
         assert_eq!(Member::default().with_assignment(&value), member);
-    }
-
-    #[test]
-    fn partitions_without_epochs_are_owned_since_the_members_epoch_which_is_none_for_one_that_is_away() {
-        let topic = TopicPartitions { topic_id: Uuid::from_u128(1), partitions: vec![4], assignment_epochs: vec![] };
-        let since = |epoch| from_record(std::slice::from_ref(&topic), epoch)[&(topic.topic_id, 4)];
-        assert_eq!((since(9), since(LEAVE_FOR_A_WHILE_EPOCH)), (9, 0));
     }
 }

@@ -25,7 +25,8 @@ use uuid::Uuid;
 
 use super::assignor::MemberAssignment;
 use super::draft::Draft;
-use super::member::{Member, MemberState, OwnedPartitions};
+use super::member::{Member, MemberState};
+use super::owned::{Owned, OwnedPartitions};
 use super::state::ConsumerGroup;
 use super::target;
 use crate::group::classic::{ClassicGroup, ClassicMember};
@@ -99,7 +100,7 @@ fn upgrade_member(group: &ClassicGroup, member: &ClassicMember, at: At<'_>) -> R
     const MALFORMED: &str = "the embedded consumer protocol is malformed";
     let chosen = group.protocol_name.clone().or_else(|| group.select_protocol());
     let subscription = subscription(&member.metadata(chosen.as_deref())).ok_or(MALFORMED)?;
-    let mut assigned = OwnedPartitions::new();
+    let mut assigned: Vec<Owned> = Vec::new();
     if !member.assignment.is_empty() {
         let assignment = assignment(&member.assignment).ok_or(MALFORMED)?;
         if assignment.user_data.is_some_and(|user_data| !user_data.is_empty()) {
@@ -133,8 +134,8 @@ fn upgrade_member(group: &ClassicGroup, member: &ClassicMember, at: At<'_>) -> R
         epoch: group.generation,
         previous_epoch: group.generation,
         state: MemberState::Stable,
-        assigned,
-        pending_revocation: OwnedPartitions::new(),
+        assigned: assigned.into(),
+        pending_revocation: OwnedPartitions::default(),
     })
 }
 

@@ -11,6 +11,7 @@ mod member;
 mod membership;
 mod migration;
 mod on_image;
+mod owned;
 mod re2;
 mod reconcile;
 mod regex;

@@ -10,13 +10,12 @@
 //!
 //! A partition is given to a member only when nobody owns it any more. Source: `CurrentAssignmentBuilder`.
 
-use std::collections::BTreeSet;
-
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use milena_metadata::image::MetadataImage;
 use uuid::Uuid;
 
-use super::member::{Member, MemberState, OwnedPartitions};
+use super::member::{Member, MemberState};
+use super::owned::{Owned, OwnedPartitions};
 use super::state::ConsumerGroup;
 use crate::group::error::GroupError;
 
@@ -74,39 +73,53 @@ impl Step<'_> {
     fn towards_target(&self) -> Member {
         let (member, epoch) = (self.member, self.group.assignment_epoch);
         let target = self.target();
-        let (mut assigned, to_revoke): (OwnedPartitions, OwnedPartitions) =
-            member.assigned.iter().partition(|(partition, _)| target.contains(*partition));
+        let is_in_target = |((topic_id, partition), _): &Owned| {
+            let topic = target.binary_search_by(|(known, _)| known.cmp(topic_id));
+            topic.is_ok_and(|index| target[index].1.binary_search(partition).is_ok())
+        };
+        let (kept, to_revoke): (Vec<Owned>, Vec<Owned>) = member.assigned.iter().partition(is_in_target);
+        let to_revoke = OwnedPartitions::from(to_revoke);
         if !to_revoke.is_empty() && self.report.owns_any(&to_revoke) {
             return Member {
                 state: MemberState::UnrevokedPartitions,
-                assigned,
+                assigned: kept.into(),
                 pending_revocation: to_revoke,
                 ..self.at_epoch(member.epoch)
             };
         }
+
+        // The kept partitions are in the target, and both ascend.
+        let mut kept = kept.into_iter().peekable();
+        let mut assigned: Vec<Owned> = Vec::with_capacity(target.iter().map(|(_, partitions)| partitions.len()).sum());
         let mut state = MemberState::Stable;
-        for (topic_id, partition) in target {
-            if assigned.contains_key(&(topic_id, partition)) {
-                continue;
-            }
-            if self.group.owner(topic_id, partition).is_some_and(|owner| &**owner != self.id) {
-                state = MemberState::UnreleasedPartitions;
-            } else {
-                assigned.insert((topic_id, partition), epoch);
+        for (topic_id, partitions) in target {
+            for &partition in partitions {
+                if let Some(owned) = kept.next_if(|(known, _)| *known == (topic_id, partition)) {
+                    assigned.push(owned);
+                } else if self.group.owner(topic_id, partition).is_some_and(|owner| &**owner != self.id) {
+                    state = MemberState::UnreleasedPartitions;
+                } else {
+                    assigned.push(((topic_id, partition), epoch));
+                }
             }
         }
-        Member { state, assigned, pending_revocation: OwnedPartitions::new(), ..self.at_epoch(epoch) }
+        Member {
+            state,
+            assigned: assigned.into(),
+            pending_revocation: OwnedPartitions::default(),
+            ..self.at_epoch(epoch)
+        }
     }
 
     fn without_unsubscribed_topics(&self) -> Member {
         let member = self.member;
-        let (assigned, removed): (OwnedPartitions, OwnedPartitions) =
+        let (kept, removed): (Vec<Owned>, Vec<Owned>) =
             member.assigned.iter().partition(|((topic_id, _), _)| self.subscribes_to(*topic_id));
         if removed.is_empty() {
             return member.clone();
         }
-        let mut pending_revocation = member.pending_revocation.clone();
-        pending_revocation.extend(removed);
+        let assigned = OwnedPartitions::from(kept);
+        let pending_revocation: OwnedPartitions = member.pending_revocation.iter().chain(removed).collect();
         if self.report.owns_any(&pending_revocation) {
             let state = MemberState::UnrevokedPartitions;
             Member { state, assigned, pending_revocation, ..self.at_epoch(member.epoch) }
@@ -120,11 +133,11 @@ impl Step<'_> {
     }
 
     /// The member's part of the target assignment, without topics that it does not subscribe to any more.
-    fn target(&self) -> BTreeSet<(Uuid, i32)> {
+    fn target(&self) -> Vec<(Uuid, &[i32])> {
         let topics = self.group.target_assignment(self.id).into_iter().flat_map(|assignment| assignment.iter());
         topics
             .filter(|(topic_id, _)| self.subscribes_to(**topic_id))
-            .flat_map(|(topic_id, partitions)| partitions.iter().map(|partition| (*topic_id, *partition)))
+            .map(|(topic_id, partitions)| (*topic_id, partitions.as_slice()))
             .collect()
     }
 
