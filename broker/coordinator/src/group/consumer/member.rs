@@ -150,8 +150,8 @@ impl Member {
 
 /// What a member takes beside what it brings.
 const MEMBER_WEIGHT: usize = 1_000;
-/// What a partition takes that a member may read: with the member, and where its owner is looked up.
-const PARTITION_WEIGHT: usize = 130;
+/// What a partition takes that a member may read: with the member, and at most one claim in a block of owners.
+const PARTITION_WEIGHT: usize = 50;
 
 impl Weigh for Member {
     fn weight(&self) -> usize {

@@ -12,6 +12,7 @@ mod membership;
 mod migration;
 mod on_image;
 mod owned;
+mod owners;
 mod re2;
 mod reconcile;
 mod regex;

@@ -92,11 +92,12 @@ impl Step<'_> {
         let mut kept = kept.into_iter().peekable();
         let mut assigned: Vec<Owned> = Vec::with_capacity(target.iter().map(|(_, partitions)| partitions.len()).sum());
         let mut state = MemberState::Stable;
+        let mut is_taken = self.group.owners().other_than(self.id);
         for (topic_id, partitions) in target {
             for &partition in partitions {
                 if let Some(owned) = kept.next_if(|(known, _)| *known == (topic_id, partition)) {
                     assigned.push(owned);
-                } else if self.group.owner(topic_id, partition).is_some_and(|owner| &**owner != self.id) {
+                } else if is_taken(topic_id, partition) {
                     state = MemberState::UnreleasedPartitions;
                 } else {
                     assigned.push(((topic_id, partition), epoch));

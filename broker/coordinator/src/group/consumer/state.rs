@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::assignor::MemberAssignment;
 use super::member::{LEAVE_EPOCH, Member};
+use super::owners::Owners;
 use super::regex::{Resolution, ResolvedRegexes};
 use crate::group::Group;
 use crate::group::config::GroupKind;
@@ -40,7 +41,7 @@ pub struct ConsumerGroup {
     /// Instance id → member id.
     static_members: SmallMap<Arc<str>, Arc<str>>,
     /// Who may still read a partition.
-    owners: SmallMap<(Uuid, i32), Arc<str>>,
+    owners: Owners,
     /// Topic name → how many members name it, and how many regular expressions match it.
     subscribed_topics: SmallMap<Arc<str>, Subscribers>,
     /// Regular expression → how many members subscribe to it.
@@ -119,14 +120,16 @@ const GROUP_WEIGHT: usize = 600;
 
 impl Weigh for ConsumerGroup {
     fn weight(&self) -> usize {
-        GROUP_WEIGHT + self.members.weight() + self.target_assignment.weight() + self.resolved_regexes.weight()
+        let recorded = self.members.weight() + self.target_assignment.weight() + self.resolved_regexes.weight();
+        GROUP_WEIGHT + recorded + self.owners.weight()
     }
 }
 
 #[cfg(test)]
 impl ConsumerGroup {
     pub(in crate::group) fn recount(&self) -> usize {
-        GROUP_WEIGHT + self.members.recount() + self.target_assignment.recount() + self.resolved_regexes.recount()
+        let recorded = self.members.recount() + self.target_assignment.recount() + self.resolved_regexes.recount();
+        GROUP_WEIGHT + recorded + self.owners.weight()
     }
 }
 
@@ -142,7 +145,7 @@ impl Default for ConsumerGroup {
             target_assignment: Weighed::default(),
             resolved_regexes: Weighed::default(),
             static_members: SmallMap::default(),
-            owners: SmallMap::default(),
+            owners: Owners::default(),
             subscribed_topics: SmallMap::default(),
             subscribed_regexes: SmallMap::default(),
             soft: Soft::default(),
@@ -234,7 +237,12 @@ impl ConsumerGroup {
 
     /// Who may still read a partition.
     pub(super) fn owner(&self, topic_id: Uuid, partition: i32) -> Option<&Arc<str>> {
-        self.owners.get(&(topic_id, partition))
+        self.owners.get(topic_id, partition)
+    }
+
+    /// The owners of all partitions.
+    pub(super) fn owners(&self) -> &Owners {
+        &self.owners
     }
 
     /// The topics that members name or that resolved regular expressions match, sorted.
@@ -278,6 +286,8 @@ impl ConsumerGroup {
     }
 
     fn set_member(&mut self, id: &Arc<str>, after: Option<Member>) {
+        // Each request brings its own copy of the id. The blocks of owners must not keep one each.
+        let id = &Arc::clone(self.members.get_key_value(id).map_or(id, |(known, _)| known));
         let before = self.members.get(id).cloned();
         let metadata = |member: &Member| Arc::clone(&member.metadata);
         // Most records leave one of the two as it was, and both may be long.
@@ -289,14 +299,8 @@ impl ConsumerGroup {
                 self.note_subscription(id, member);
             }
         }
-        for partition in before.iter().flat_map(|member| member.partitions()) {
-            if self.owners.get(partition) == Some(id) {
-                self.owners.remove(partition);
-            }
-        }
-        for partition in after.iter().flat_map(Member::partitions) {
-            self.owners.insert(*partition, Arc::clone(id));
-        }
+        let owned_before = before.iter().flat_map(|member| member.partitions());
+        self.owners.update(id, owned_before, after.iter().flat_map(Member::partitions));
         if let Some(member) = after {
             self.members.insert(Arc::clone(id), Arc::new(member));
         } else {

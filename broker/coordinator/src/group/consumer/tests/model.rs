@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::super::member::{JOIN_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use super::super::owners::Owners;
 use super::*;
 
 const CLIENTS: usize = 4;
@@ -78,7 +79,8 @@ fn event() -> impl Strategy<Value = Event> {
         1 => client.clone().prop_map(|client| Event::LeaveForAWhile { client }),
         1 => client.prop_map(|client| Event::Restart { client }),
         5 => prop_oneof![0..2_000_i64, Just(5_000), Just(20_000)].prop_map(|time_ms| Event::Wait { time_ms }),
-        1 => [0..4, 0..4, 0..4].prop_map(|partitions| Event::Topics { partitions }),
+        1 => (0..4_i32, prop_oneof![3 => 0..4_i32, 1 => Just(70_i32)], 0..4_i32)
+            .prop_map(|(a, b, c)| Event::Topics { partitions: [a, b, c] }),
         1 => Just(Event::Reload),
     ]
 }
@@ -196,7 +198,9 @@ impl World {
         }
         let group = self.groups.group();
         let mut owners = BTreeMap::new();
+        let mut from_scratch = Owners::default();
         for (id, member) in group.members().iter() {
+            from_scratch.update(id, std::iter::empty(), member.partitions());
             for partition in member.partitions() {
                 assert_eq!(owners.insert(*partition, id), None, "two members own {partition:?}");
                 assert_eq!(group.owner(partition.0, partition.1), Some(id));
@@ -205,6 +209,7 @@ impl World {
                 self.member_epochs.insert(id.to_string(), member.epoch).is_some_and(|before| before > member.epoch);
             assert!(!is_back || member.epoch == LEAVE_FOR_A_WHILE_EPOCH, "the epoch of {id} went back");
         }
+        assert_eq!(*group.owners(), from_scratch);
         self.member_epochs.retain(|id, _| group.member(id).is_some());
         let epochs = (group.epoch, group.assignment_epoch);
         assert!(
