@@ -12,21 +12,26 @@ const MAGIC: u8 = 0;
 
 /// The hash over those of `topics`, sorted by name, that exist; 0 if there are none.
 pub(super) fn of_group<'a>(topics: impl Iterator<Item = &'a Arc<str>>, image: &MetadataImage) -> i64 {
+    let has_racks = image.brokers.iter().any(|broker| broker.rack.is_some());
     let mut hashes = Vec::new();
     for topic in topics.filter_map(|name| image.topics.by_name(name)) {
-        hashes.extend(of_topic(topic, image).to_le_bytes());
+        hashes.extend(of_topic(topic, has_racks.then_some(image)).to_le_bytes());
     }
     if hashes.is_empty() { 0 } else { xxh3_64(&hashes) as i64 }
 }
 
-/// Id, name, partitions, and the racks where they have replicas.
-fn of_topic(topic: &TopicImage, image: &MetadataImage) -> u64 {
+/// Id, name, partitions, and the racks where they have replicas. `image` is `None` if no broker has a rack.
+fn of_topic(topic: &TopicImage, image: Option<&MetadataImage>) -> u64 {
     let (most, least) = topic.id.as_u64_pair();
     let mut bytes = vec![MAGIC];
     bytes.extend(most.to_le_bytes());
     bytes.extend(least.to_le_bytes());
     put_string(&mut bytes, &topic.name);
     bytes.extend(topic.partition_count().to_le_bytes());
+    let Some(image) = image else {
+        bytes.extend((0..topic.partition_count()).flat_map(i32::to_le_bytes));
+        return xxh3_64(&bytes);
+    };
     for (index, partition) in &topic.partitions {
         bytes.extend(index.to_le_bytes());
         let brokers = partition.replicas.iter().filter_map(|id| image.brokers.get(*id));
@@ -91,5 +96,9 @@ mod tests {
         let topics: [Arc<str>; 4] = ["bar".into(), "foo".into(), "gone".into(), "long".into()];
         assert_eq!(of_group(topics.iter(), &image), -7_485_249_651_496_512_352);
         assert_eq!(of_group(topics[2..3].iter(), &image), 0);
+
+        // No broker of "foo" has a rack, so a cluster without racks has the same hash.
+        let without_racks = MetadataImage::from_records(&records[5..], 0, 0);
+        assert_eq!(of_group(topics[1..2].iter(), &without_racks), of_group(topics[1..2].iter(), &image));
     }
 }
