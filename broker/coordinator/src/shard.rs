@@ -4,7 +4,7 @@
 //!  request -> decide(&self) -> Outcome { records, soft, reply … }
 //!                                  | one append of all records; if it fails the request is refused and nothing has changed
 //!                                  v
-//!             apply(record) for each record, then apply_soft(change) for each change
+//!             apply(record) for each record if needs_apply, then apply_soft(change) for each change
 //!                                  | the high watermark passes the shard's last appended offset
 //!                                  v
 //!             reply, replies to those who were parked, effects
@@ -142,6 +142,11 @@ impl<S: Shard> Outcome<S> {
         Self { is_immediate: true, ..self }
     }
 
+    /// Whether the records must be applied after their append. Divisible ones must: the log may take only some of them.
+    pub fn needs_apply(&self, shard: &S) -> bool {
+        self.is_divisible || !shard.supersedes_records(self)
+    }
+
     /// Whether nothing is to be done.
     pub fn is_empty(&self) -> bool {
         self.reply.is_none()
@@ -186,6 +191,11 @@ pub trait Shard: Sized + Send + Sync + 'static {
 
     /// A record stands in the partition: a fact, and cannot fail.
     fn apply(&mut self, at: RecordContext, record: Self::Record);
+
+    /// Whether the soft changes of an outcome replace everything that [`Shard::apply`] would make of its records.
+    fn supersedes_records(&self, _outcome: &Outcome<Self>) -> bool {
+        false
+    }
 
     /// The records below this offset are on all in-sync replicas. Called before each request, and never during the load.
     fn on_high_watermark(&mut self, _high_watermark: Offset) {}

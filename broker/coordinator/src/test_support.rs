@@ -162,10 +162,13 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
             return self.carry_out(outcome, asker);
         }
         self.shard.check(&outcome).unwrap();
+        let needs_apply = outcome.needs_apply(&self.shard);
         for record in outcome.records {
             let context = RecordContext { offset: self.log.len() as i64, producer: outcome.producer };
             self.log.push(LogEntry::Record(context, record.clone()));
-            self.shard.apply(context, record);
+            if needs_apply {
+                self.shard.apply(context, record);
+            }
         }
         for soft in outcome.soft {
             self.shard.apply_soft(soft);

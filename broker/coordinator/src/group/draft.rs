@@ -35,7 +35,7 @@ pub(super) trait Draftable: Clone + Default {
     }
 }
 
-/// A copy of a group. Each new record changes it at once, as it will change the group itself.
+/// A copy of a group. Each new record changes it at once, as a replay changes the group.
 #[derive(Debug)]
 pub(super) struct Draft<'a, G> {
     pub(super) at: At<'a>,

@@ -13,6 +13,7 @@ mod consumer_protocol;
 mod deadlines;
 mod draft;
 mod error;
+mod finished;
 pub mod membership;
 mod metadata_hash;
 mod modern;
@@ -380,6 +381,10 @@ impl Shard for GroupShard {
             GroupRecord::Share { group, entry } => modern::apply(self, &group, entry),
             GroupRecord::Streams { group, entry } => modern::apply(self, &group, entry),
         }
+    }
+
+    fn supersedes_records(&self, outcome: &Outcome<Self>) -> bool {
+        finished::carries_its_group(self, outcome)
     }
 
     fn on_high_watermark(&mut self, high_watermark: Offset) {

@@ -389,17 +389,17 @@ impl<S: Shard> Led<S> {
     async fn carry_out(
         &self,
         active: &mut Active<S>,
-        outcome: Outcome<S>,
+        mut outcome: Outcome<S>,
         origin: AppendOrigin,
     ) -> Result<Option<AckWait>, ResponseError> {
         if let Err(broken) = active.shard.check(&outcome) {
             return Err(code_of(&self.partition.on_broken_invariant(&broken).into()));
         }
 
-        let Outcome { records, producer, is_divisible, is_immediate, soft, replies, effects, .. } = outcome;
-        if !records.is_empty() {
-            self.append(active, records, producer, is_divisible, origin).await?;
+        if !outcome.records.is_empty() {
+            self.append(active, &mut outcome, origin).await?;
         }
+        let Outcome { is_immediate, soft, replies, effects, .. } = outcome;
         for change in soft {
             active.shard.apply_soft(change);
         }
@@ -456,12 +456,11 @@ impl<S: Shard> Led<S> {
         });
     }
 
+    /// Takes the records out of `outcome`, appends them, and applies them if its soft changes do not supersede them.
     async fn append(
         &self,
         active: &mut Active<S>,
-        records: Vec<S::Record>,
-        producer: Option<ProducerIdAndEpoch>,
-        is_divisible: bool,
+        outcome: &mut Outcome<S>,
         origin: AppendOrigin,
     ) -> Result<(), ResponseError> {
         let versions = if planted::is(Bug::WriteNewestValues) {
@@ -469,7 +468,9 @@ impl<S: Shard> Led<S> {
         } else {
             ValueVersions::of(&self.around.replicas.image().features)
         };
-        let mut parts = vec![records];
+        let (producer, is_divisible) = (outcome.producer, outcome.is_divisible);
+        let needs_apply = outcome.needs_apply(&active.shard);
+        let mut parts = vec![std::mem::take(&mut outcome.records)];
         while let Some(mut records) = parts.pop() {
             let now = self.around.wall();
             let batch = encode(&records, versions, producer, now, self.around.codec())?;
@@ -477,8 +478,10 @@ impl<S: Shard> Led<S> {
                 Ok(appended) => {
                     let first_offset = appended.info.first_offset;
                     active.end = appended.info.last_offset + 1;
-                    for (offset, record) in (first_offset..).zip(records) {
-                        active.shard.apply(RecordContext { offset, producer }, record);
+                    if needs_apply {
+                        for (offset, record) in (first_offset..).zip(records) {
+                            active.shard.apply(RecordContext { offset, producer }, record);
+                        }
                     }
                 }
                 Err(error) if is_divisible && records.len() > 1 && is_too_large(&error) => {

@@ -275,6 +275,20 @@ impl ConsumerGroup {
         self.soft.timers.deadline().into_iter().chain(resolution).min()
     }
 
+    /// Whether two groups are equal, apart from what needs no record.
+    pub(in crate::group) fn has_facts_of(&self, other: &Self) -> bool {
+        let numbers =
+            |group: &Self| (group.epoch, group.metadata_hash, group.assignment_epoch, group.assignment_timestamp);
+        numbers(self) == numbers(other)
+            && *self.members == *other.members
+            && *self.target_assignment == *other.target_assignment
+            && *self.resolved_regexes == *other.resolved_regexes
+            && self.static_members == other.static_members
+            && self.owners == other.owners
+            && self.subscribed_topics == other.subscribed_topics
+            && self.subscribed_regexes == other.subscribed_regexes
+    }
+
     /// What a new coordinator must know too, for comparisons.
     #[cfg(test)]
     pub(super) fn facts(&self) -> String {

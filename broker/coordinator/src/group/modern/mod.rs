@@ -91,6 +91,16 @@ impl<K: Kind> ModernGroup<K> {
             .map(|entry| K::record(Arc::clone(name), entry))
     }
 
+    /// Whether two groups are equal, apart from what needs no record.
+    pub(super) fn has_facts_of(&self, other: &Self) -> bool {
+        self.epoch == other.epoch
+            && self.topics == other.topics
+            && self.target_epoch == other.target_epoch
+            && *self.members == *other.members
+            && *self.targets == *other.targets
+            && *self.current == *other.current
+    }
+
     #[cfg(test)]
     pub(super) fn recount(&self) -> usize {
         self.weight_without_members() + self.members.recount() + self.targets.recount() + self.current.recount()

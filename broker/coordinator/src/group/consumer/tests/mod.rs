@@ -49,6 +49,17 @@ fn the_first_member_gets_everything_with_its_first_answer() {
 }
 
 #[test]
+fn the_records_of_a_join_are_applied_only_to_the_draft() {
+    use crate::shard::{Shard as _, Ticket};
+
+    let groups = groups(&[("a", 3)]);
+    let (client, request) = (crate::test_support::client("client", 1), Consumer::new("m", &["a"]).full_request());
+    let request = GroupRequest::ConsumerGroupHeartbeat { client, request };
+    let outcome = groups.shard.decide(groups.at(), Ticket { id: 1, seed: 1 }, request);
+    assert_eq!((outcome.records.len(), outcome.needs_apply(&groups.shard)), (5, false));
+}
+
+#[test]
 fn a_heartbeat_without_news_writes_nothing_and_gets_no_assignment() {
     let mut groups = groups(&[("a", 3)]);
     let mut consumer = Consumer::new("m", &["a"]);
