@@ -47,7 +47,8 @@ pub struct ModernGroup<K: Kind> {
     pub(super) current: Weighed<Value<K::Current>>,
 
     // A new coordinator makes the rest anew.
-    /// The offset of the metadata that a heartbeat last compared the group with. Every record clears it.
+    /// The offset of the metadata that a heartbeat last compared the group with. Every record clears it, except a member's
+    /// current assignment: no comparison reads that.
     pub(super) checked: Option<i64>,
     pub(super) timers: GroupTimers,
     pub(super) soft: K::Soft,
@@ -128,7 +129,9 @@ impl<K: Kind> ModernGroup<K> {
             };
         }
 
-        self.checked = None;
+        if !matches!(entry, Entry::Current(..)) {
+            self.checked = None;
+        }
         match entry {
             Entry::Epoch(value) => self.epoch = value.unwrap_or_default(),
             Entry::Topics(value) => self.topics = value,

@@ -120,6 +120,11 @@ fn a_partition_is_assigned_only_after_its_state_is_initialized() {
     let records = groups.log.len();
     groups.reload();
     assert_eq!((consumer.beat(&mut groups).assignment, consumer.epoch, groups.log.len()), (None, 3, records));
+
+    // A member that takes its assignment causes no new comparison with the topics.
+    Consumer::new("2", &["a"]).beat(&mut groups);
+    consumer.beat(&mut groups);
+    assert_eq!((consumer.assigned.len(), group(&groups).unwrap().checked), (1, Some(groups.image.offset)));
 }
 
 /// The epochs that Kafka's ShareGroupHeartbeatRequestTest expects with the default interval.
