@@ -110,7 +110,12 @@ impl<'a> Writer<'a> {
     }
 
     pub fn int32s(&mut self, values: &[i32]) {
-        self.array(values, |writer, value| writer.int32(*value));
+        self.length(values.len());
+        let start = self.bytes.len();
+        self.bytes.put_bytes(0, size_of_val(values));
+        for (place, value) in self.bytes[start..].as_chunks_mut::<4>().0.iter_mut().zip(values) {
+            *place = value.to_be_bytes();
+        }
     }
 
     pub fn uuids(&mut self, values: &[Uuid]) {
