@@ -16,7 +16,7 @@ use milena_protocol::Offset;
 use milena_replica::brokers::Brokers;
 use milena_replica::fetch::convert::Conversions;
 use milena_replica::fetch::follower_sessions::FollowerSessions;
-use milena_replica::fetch::session::FetchSessions;
+use milena_replica::fetch::session::{FetchSessions, HiddenRoom};
 use milena_replica::node::ReplicaNode;
 use milena_storage::LogConfig;
 use parking_lot::Mutex;
@@ -50,6 +50,8 @@ pub struct Node {
     pub coordinators: Coordinators,
     /// Fetch sessions of all connections.
     pub fetch_sessions: Mutex<FetchSessions>,
+    /// The memory for consumers without a session.
+    pub hidden_room: HiddenRoom,
     /// The sessions and windows of share groups.
     pub shares: Arc<Shares>,
     /// The internal topics of streams groups that are being created.

@@ -1,4 +1,4 @@
-//! Reads of records: a consumer's long poll ([`read`]), cold reads, old formats, sessions and the limits of replication.
+//! Reads of records: a consumer's long poll ([`read`]), cold reads, old formats, sessions with their [`slots`], and the limits of replication.
 //!
 //! A follower's request waits in the server's `handlers/fetch/follower`.
 
@@ -7,4 +7,5 @@ pub mod follower_sessions;
 pub mod read;
 pub mod replication_quota;
 pub mod session;
+pub mod slots;
 mod warm;

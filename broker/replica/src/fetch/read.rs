@@ -1,7 +1,8 @@
 //! The one way to read records: partitions, offsets, byte limits and a deadline go in, checked chunks come out.
 //!
 //! A read returns at once if there is nothing to wait for, if enough bytes are there, or if a partition has something to tell.
-//! Otherwise it waits, without polling, for bytes or its deadline. It then plans only the partitions that have changed.
+//! Otherwise it waits, without polling, for bytes or its deadline. It plans only the partitions that are due in its
+//! [`Slots`]; test builds check the others against a full plan.
 //! It knows no request, permission or error code.
 //! Source: `ReplicaManager.fetchMessages`, `DelayedFetch`.
 
@@ -13,20 +14,21 @@ use milena_protocol::Timestamp;
 use milena_protocol::file_range::Chunk;
 use tokio::time::{Instant, timeout_at};
 
-use super::session::Wanted;
+use super::slots::{Offsets, Position, Sent, Slots, Wanted};
 use super::warm;
+use crate::metrics::traffic::Counted;
 use crate::replica::host::Host;
 use crate::replica::partition::{
     Check, FetchSpec, Fetched, Found, Isolation, LocalRange, Partition, PartitionError, Refusal,
 };
-use crate::replica::waiters::FetchWaiter;
+
+/// A partition that the reader may read.
+pub type Readable = Result<Arc<Partition>, Failure>;
 
 /// A consumer's read of many partitions.
 pub struct Read<'a> {
-    /// The partitions with their offsets and limits.
-    pub wanted: &'a [Wanted],
-    /// Finds the partition for each of `wanted`. It is called again when topics and permissions may have changed.
-    pub find: &'a (dyn Fn() -> Vec<Result<Arc<Partition>, Failure>> + Sync),
+    /// Finds each of the partitions, before each of its plans.
+    pub find: &'a (dyn Fn(&[&Wanted]) -> Vec<Readable> + Sync),
     /// Whose records.
     pub isolation: Isolation,
     /// Which replicas may serve it.
@@ -35,7 +37,7 @@ pub struct Read<'a> {
     pub min_bytes: i32,
     /// The limit of all partitions together. The first batch may exceed it.
     pub max_bytes: i32,
-    /// If set, each partition has at least one batch, and this further limit. The caller then keeps to `max_bytes` itself.
+    /// If set, each partition has a row, at least one batch, and this further limit. The caller then keeps to `max_bytes` itself.
     pub each_bytes_max: Option<i32>,
     /// How long it may wait.
     pub wait: Wait,
@@ -64,14 +66,16 @@ pub struct Wait {
 /// The result for one partition.
 #[derive(Debug)]
 pub struct Row {
+    /// Its index in the [`Slots`].
+    pub slot: usize,
+    /// What the reader has asked for.
+    pub wanted: Wanted,
     /// The partition, if this broker has it.
     pub partition: Option<Arc<Partition>>,
     /// Its offsets, and what it has for the reader.
     pub outcome: Result<Fetched, Failure>,
     /// The records, checked and in the page cache.
     pub records: Option<Chunk>,
-    /// The changes of the partition before it was planned.
-    changes: u64,
 }
 
 /// What the partitions so far have left of an answer.
@@ -79,6 +83,13 @@ struct Room {
     now: Timestamp,
     bytes: i32,
     is_empty: bool,
+}
+
+/// When a fetch plans. A partition that was known before the wait, and is not after it, was deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    First,
+    AfterWait,
 }
 
 /// Why a partition is not read.
@@ -128,8 +139,23 @@ impl Row {
         matches!(self.outcome, Ok(Fetched { found: Found::Downloading, .. }))
     }
 
-    fn is_outdated(&self) -> bool {
-        self.partition.as_ref().is_some_and(|partition| partition.fetch_waiters.changes() != self.changes)
+    /// What it has for the reader.
+    pub fn sent(&self) -> Sent {
+        let has_news = self.outcome.as_ref().map_or(true, |fetched| fetched.found.is_news());
+        Sent { offsets: self.offsets(), has_records: self.records.is_some(), has_news }
+    }
+
+    fn offsets(&self) -> Option<Offsets> {
+        let Fetched { high_watermark, last_stable_offset, log_start_offset, .. } = *self.outcome.as_ref().ok()?;
+        Some(Offsets { high_watermark, last_stable: last_stable_offset, log_start: log_start_offset })
+    }
+
+    /// Whether the plan holds until the partition reports a change. Above the high watermark, a truncation would not report one.
+    fn is_at_end(&self, isolation: Isolation) -> bool {
+        self.outcome.as_ref().is_ok_and(|fetched| {
+            matches!(fetched.found, Found::Nothing)
+                && (fetched.bound(isolation)..=fetched.high_watermark).contains(&self.wanted.position.fetch_offset)
+        })
     }
 }
 
@@ -144,9 +170,9 @@ impl Room {
 }
 
 impl Read<'_> {
-    /// Waits for records, and returns a row for each of `wanted`.
-    pub async fn records(&self) -> Vec<Row> {
-        let mut rows = self.planned().await;
+    /// Waits for records. Returns a row for each slot that is not quiet, in the order of reading.
+    pub async fn records(&self, slots: &mut Slots) -> Vec<Row> {
+        let mut rows = self.planned(slots).await;
         for row in &mut rows {
             let (Ok(fetched), Some(partition)) = (&mut row.outcome, &row.partition) else { continue };
             let Some(local) = fetched.found.take_local() else { continue };
@@ -159,126 +185,121 @@ impl Read<'_> {
     }
 
     /// The same with plans instead of records, for a caller that may shorten them.
-    pub async fn planned(&self) -> Vec<Row> {
-        let mut metadata = self.host.metadata_offset();
-        let mut rows = self.plan_all();
+    pub async fn planned(&self, slots: &mut Slots) -> Vec<Row> {
+        let mut rows = self.plan_due(slots, Pass::First);
         // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
-        let for_download = self.download_wait(&rows).map(|wait| Instant::now() + wait);
-        let Some(deadline) = for_download.or(self.wait.deadline) else { return rows };
-
-        while let Some(missing) = self.missing(&rows) {
-            let waiter = self.waiter(&rows, missing);
-            // What happens from here on reaches the waiter. What happened since the plan does not.
-            if rows.iter().any(Row::is_outdated) {
-                let count = waiter.count();
-                self.plan_changed(&mut rows);
-                let Some(missing) = self.missing(&rows) else { break };
-                waiter.expect(count, missing);
+        let mut deadline = self.download_wait(&rows).map(|wait| Instant::now() + wait).or(self.wait.deadline);
+        while let Some(until) = deadline
+            && let Some(missing) = self.missing(&rows, slots.len())
+        {
+            slots.waiter.expect(0, missing);
+            if timeout_at(until, slots.waiter.woken()).await.is_err() {
+                deadline = None;
             }
-            if timeout_at(deadline, waiter.woken()).await.is_err() {
-                return self.plan_again(&rows);
-            }
-
-            if std::mem::replace(&mut metadata, self.host.metadata_offset()) == metadata {
-                self.plan_changed(&mut rows);
-            } else {
-                rows = self.plan_again(&rows);
-            }
+            rows = self.plan_due(slots, Pass::AfterWait);
+        }
+        if cfg!(debug_assertions) {
+            self.check_quiet(slots);
         }
         rows
     }
 
-    /// A waiter for `missing_bytes` in all partitions.
-    fn waiter(&self, rows: &[Row], missing_bytes: i64) -> Arc<FetchWaiter> {
-        let waiter = FetchWaiter::new();
-        waiter.expect(waiter.count(), missing_bytes);
-        for row in rows {
-            let Some(partition) = &row.partition else { continue };
-            partition.fetch_waiters.add_new(&waiter);
-            if row.outcome.as_ref().is_ok_and(|fetched| fetched.is_followed) {
-                partition.on_reader_waits(self.wait.max_ms);
-            }
-        }
-        waiter
+    /// How many more bytes a read of `wanted` would wait for; 0 if it would return at once.
+    pub fn missing_bytes(&self, wanted: &[&Wanted]) -> i64 {
+        let (mut room, found) = (self.room(), wanted.iter().zip((self.find)(wanted)));
+        let rows: Vec<Row> = found.map(|(wanted, found)| self.row(0, wanted, found, &mut room)).collect();
+        self.missing(&rows, rows.len()).unwrap_or(0)
     }
 
-    /// How many more bytes the read would wait for; 0 if it would return at once.
-    pub fn missing_bytes(&self) -> i64 {
-        self.missing(&self.plan_all()).unwrap_or(0)
-    }
-
-    /// Waits for records behind those of `rows`, or whatever else the reader must hear of.
-    pub async fn more(&self, rows: &[Row]) {
+    /// Waits for records behind those of the last plan, or whatever else the reader must hear of.
+    pub async fn more(&self, slots: &Slots) {
         let Some(deadline) = self.wait.deadline else { return };
-        let waiter = self.waiter(rows, 1);
-        if !rows.iter().any(Row::is_outdated) {
-            // Whether woken or late: the caller reads again.
-            let _ = timeout_at(deadline, waiter.woken()).await;
-        }
+        slots.waiter.expect(0, 1);
+        // Whether woken or late: the caller reads again.
+        let _ = timeout_at(deadline, slots.waiter.woken()).await;
     }
 
     /// The plan of one partition, without regard to the others.
-    pub fn spec(&self, wanted: &Wanted, now: i64) -> FetchSpec {
+    pub fn spec(&self, position: Position, now: i64) -> FetchSpec {
         FetchSpec {
-            current_leader_epoch: wanted.current_leader_epoch,
-            fetch_offset: wanted.fetch_offset,
-            last_fetched_epoch: wanted.last_fetched_epoch,
-            max_bytes: wanted.max_bytes.min(self.each_bytes_max.unwrap_or(i32::MAX)),
+            current_leader_epoch: position.current_leader_epoch,
+            fetch_offset: position.fetch_offset,
+            last_fetched_epoch: position.last_fetched_epoch,
+            max_bytes: position.max_bytes.min(self.each_bytes_max.unwrap_or(i32::MAX)),
             isolation: self.isolation,
-            min_one_batch: self.each_bytes_max.is_some() || wanted.max_bytes < 0,
+            min_one_batch: self.each_bytes_max.is_some() || position.max_bytes < 0,
             now,
         }
     }
 
-    /// A partition that was known before the wait and is not any more was deleted.
-    fn plan_again(&self, before: &[Row]) -> Vec<Row> {
-        let mut rows = self.plan_all();
-        for (row, before) in rows.iter_mut().zip(before) {
-            if before.is_known() && matches!(row.outcome, Err(Failure::UnknownTopicId | Failure::UnknownPartition)) {
-                row.outcome = Err(Failure::Partition(Refusal::Deleted.into()));
+    /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
+    fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<Row> {
+        let (mut room, mut rows) = (self.room(), Vec::new());
+        let due = slots.take_due(self.host.metadata_offset(), room.now);
+        if due.is_empty() {
+            return rows;
+        }
+
+        let found = (self.find)(&due.iter().map(|slot| slots.wanted(*slot)).collect::<Vec<_>>());
+        for (slot, mut found) in due.into_iter().zip(found) {
+            match &found {
+                Ok(partition) => {
+                    partition.fetch_waiters.watch(&slots.waiter, slot);
+                    partition.count(Counted::FetchRequests, slots.take_reads(slot));
+                }
+                Err(Failure::UnknownTopicId | Failure::UnknownPartition)
+                    if pass == Pass::AfterWait && slots.was_known(slot) =>
+                {
+                    found = Err(Failure::Partition(Refusal::Deleted.into()));
+                }
+                Err(_) => _ = slots.take_reads(slot),
+            }
+
+            let row = self.row(slot, slots.wanted(slot), found, &mut room);
+            if let (Some(partition), Ok(Fetched { is_followed: true, .. })) = (&row.partition, &row.outcome) {
+                partition.on_reader_waits(self.wait.max_ms);
+            }
+            let at_end = row.offsets().filter(|_| self.each_bytes_max.is_none() && row.is_at_end(self.isolation));
+            if slots.planned(slot, row.is_known(), at_end) {
+                rows.push(row);
             }
         }
         rows
     }
 
-    fn plan_all(&self) -> Vec<Row> {
+    /// Panics if a quiet slot has missed a change.
+    fn check_quiet(&self, slots: &Slots) {
+        let (quiet, metadata_offset) = slots.quiet();
+        let found = (self.find)(&quiet.iter().map(|(slot, _)| slots.wanted(*slot)).collect::<Vec<_>>());
         let mut room = self.room();
-        let plan = |(wanted, found): (&Wanted, Result<Arc<Partition>, Failure>)| {
-            let row = match found {
-                Ok(partition) => {
-                    let changes = partition.fetch_waiters.changes();
-                    let outcome = self.plan(&partition, wanted, &room);
-                    Row { partition: Some(partition), outcome, records: None, changes }
-                }
-                Err(failure) => Row { partition: None, outcome: Err(failure), records: None, changes: 0 },
-            };
-            room.take(&row);
-            row
-        };
-        self.wanted.iter().zip((self.find)()).map(plan).collect()
+        for ((slot, offsets), found) in quiet.into_iter().zip(found) {
+            let row = self.row(slot, slots.wanted(slot), found, &mut room);
+            let diverges = matches!(row.outcome, Ok(Fetched { found: Found::Diverging(_), .. }));
+            // In this order: a change is reported before its locks are released.
+            let holds = (row.offsets() == Some(offsets) && !diverges)
+                || row.partition.as_ref().is_some_and(|partition| partition.may_report_later())
+                || slots.waiter.has_changed(slot)
+                || Some(self.host.newest_image().offset) != metadata_offset;
+            assert!(holds, "a fetch has missed a change from {offsets:?} to {:?} for {:?}", row.outcome, row.wanted);
+        }
     }
 
-    /// Plans again, except where the reader was at the end and nothing has happened since.
-    fn plan_changed(&self, rows: &mut [Row]) {
-        let mut room = self.room();
-        for (row, wanted) in rows.iter_mut().zip(self.wanted) {
-            if let Some(partition) = &row.partition {
-                let changes = partition.fetch_waiters.changes();
-                let was_at_end = row.outcome.as_ref().is_ok_and(|it| wanted.fetch_offset >= it.bound(self.isolation));
-                if changes != row.changes || !was_at_end {
-                    (row.outcome, row.changes) = (self.plan(partition, wanted, &room), changes);
-                }
-            }
-            room.take(row);
-        }
+    fn row(&self, slot: usize, wanted: &Wanted, found: Readable, room: &mut Room) -> Row {
+        let (outcome, partition) = match found {
+            Ok(partition) => (self.plan(&partition, wanted.position, room), Some(partition)),
+            Err(failure) => (Err(failure), None),
+        };
+        let row = Row { slot, wanted: wanted.clone(), partition, outcome, records: None };
+        room.take(&row);
+        row
     }
 
     fn room(&self) -> Room {
         Room { now: self.host.now(), bytes: self.max_bytes, is_empty: true }
     }
 
-    fn plan(&self, partition: &Partition, wanted: &Wanted, room: &Room) -> Result<Fetched, Failure> {
-        let mut spec = self.spec(wanted, room.now);
+    fn plan(&self, partition: &Partition, position: Position, room: &Room) -> Result<Fetched, Failure> {
+        let mut spec = self.spec(position, room.now);
         spec.max_bytes = spec.max_bytes.min(room.bytes);
         spec.min_one_batch |= room.is_empty;
         let fetched = match &self.source {
@@ -295,13 +316,14 @@ impl Read<'_> {
         rows.iter().any(Row::is_downloading).then(|| remote.fetch_wait())
     }
 
-    /// The bytes to wait for; `None` if the read is to return.
-    fn missing(&self, rows: &[Row]) -> Option<i64> {
+    /// The bytes to wait for; `None` if the read is to return. Those of its `partitions` that have no row are quiet.
+    fn missing(&self, rows: &[Row], partitions: usize) -> Option<i64> {
         // No record of another partition waits for a download.
         let awaits_download = self.download_wait(rows).is_some();
         let min_bytes = if awaits_download { 1 } else { i64::from(self.min_bytes.min(self.max_bytes)) };
         let bytes: usize = rows.iter().map(Row::planned_bytes).sum();
-        if bytes as i64 >= min_bytes || !rows.iter().any(Row::is_known) || rows.iter().any(Row::has_news) {
+        let is_any_known = partitions > rows.len() || rows.iter().any(Row::is_known);
+        if bytes as i64 >= min_bytes || !is_any_known || rows.iter().any(Row::has_news) {
             return None;
         }
         Some(min_bytes - self.bytes_to_be_had(rows)).filter(|missing| *missing > 0)
@@ -310,20 +332,20 @@ impl Read<'_> {
     /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
     /// or in the tier has a backlog and never waits, whatever its `min_bytes`.
     fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
-        let bytes = |(row, wanted): (&Row, &Wanted)| {
+        let bytes = |row: &Row| {
+            let Position { fetch_offset, max_bytes, .. } = row.wanted.position;
             let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
-            if wanted.fetch_offset >= bound || row.is_downloading() {
+            if fetch_offset >= bound || row.is_downloading() {
                 return None;
             }
             let reader = row.partition.as_ref()?.reader();
-            if wanted.fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(wanted.fetch_offset, bound)
-            {
+            if fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(fetch_offset, bound) {
                 return Some(i64::from(i32::MAX));
             }
-            let bytes = reader.bytes_between(wanted.fetch_offset, bound).ok()?;
-            Some((bytes as i64).min(i64::from(wanted.max_bytes)))
+            let bytes = reader.bytes_between(fetch_offset, bound).ok()?;
+            Some((bytes as i64).min(i64::from(max_bytes)))
         };
-        rows.iter().zip(self.wanted).filter_map(bytes).sum()
+        rows.iter().filter_map(bytes).sum()
     }
 }
 

@@ -1,18 +1,19 @@
 //! Fetch sessions (KIP-227): a consumer names its partitions once and afterwards only what changes.
 //!
 //! Pure: time is an argument, randomness a seeded field. Source: `FetchManager`, `FetchSession`, `FetchContext`.
-//! A session is found by id and epoch, belongs to no connection, and is locked by nobody for longer than one call.
-//! Partitions that returned data move to the tail, so that a small `max.bytes` reaches all of them in turn.
+//! A session is found by id and epoch, and belongs to no connection. A fetch borrows its [`Slots`] until it is answered.
+//! A consumer without sessions, such as librdkafka, gets a [`HiddenSession`] on its connection.
 
-use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash, Hasher};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::Timestamp;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use uuid::Uuid;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::slots::Slots;
 
 /// The id of no session.
 pub const NO_SESSION: i32 = 0;
@@ -20,85 +21,17 @@ pub const NO_SESSION: i32 = 0;
 pub const INITIAL_EPOCH: i32 = 0;
 /// Epoch of a request that wants none, or ends the one it names.
 pub const FINAL_EPOCH: i32 = -1;
-/// Partitions of one session and of all of them. Each costs some 200 bytes for as long as its session lives, whether it exists
-/// or not, and all of a session's are looked up for each request of a few bytes. Beyond that clients fetch without a session.
+/// Partitions of one session and of all of them. Each costs memory for as long as its session lives, whether it exists or not.
+/// Beyond that clients fetch without a session. Hidden sessions have the same limits again.
 const PARTITIONS_MAX: usize = 1 << 16;
 const PARTITIONS_OF_ALL_MAX: usize = 1 << 18;
-/// No topic's name is longer.
-const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// A slot may be taken from a session that was idle for this long.
 const EVICTION_MS: Timestamp = 120_000;
 
-/// A topic as the client named it: by name below v13, by id from then on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TopicKey {
-    /// The topic's name, shared by its partitions: a client may name thousands of them behind one name of 32 KiB.
-    Name(Arc<str>),
-    /// The topic's id.
-    Id(Uuid),
-}
-
-impl Hash for TopicKey {
-    /// Of a name that no topic can have only the beginning counts, so that a partition costs no more than its own bytes.
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        match self {
-            TopicKey::Name(name) => {
-                let start = name.as_bytes();
-                start.get(..TOPIC_NAME_BYTES_MAX).unwrap_or(start).hash(state);
-            }
-            TopicKey::Id(id) => id.hash(state),
-        }
-    }
-}
-
-/// What one partition of a fetch asks for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
-    /// The topic.
-    pub topic: TopicKey,
-    /// The partition's index.
-    pub partition: i32,
-    /// The client's view of the leader epoch, -1 to skip the check.
-    pub current_leader_epoch: LeaderEpoch,
-    /// First offset wanted.
-    pub fetch_offset: Offset,
-    /// Epoch of the last record the client has, -1 unknown.
-    pub last_fetched_epoch: LeaderEpoch,
-    /// `partition_max_bytes`
-    pub max_bytes: i32,
-    /// What the session has last told the client.
-    pub told: Told,
-}
-
-/// The offsets in a row of an answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Told {
-    /// The high watermark.
-    pub high_watermark: Offset,
-    /// The log start offset.
-    pub log_start_offset: Offset,
-}
-
-impl Told {
-    /// Before the first row and after an error: the next good row is news in any case.
-    pub const NOTHING: Self = Self { high_watermark: -1, log_start_offset: -1 };
-}
-
-/// What a response row says that a session remembers.
-#[derive(Debug, Clone, Copy)]
-pub struct Sent {
-    /// Its offsets; [`Told::NOTHING`] with an error.
-    pub told: Told,
-    /// Whether records go with it.
-    pub has_records: bool,
-    /// Whether an error, a diverging epoch or a preferred replica goes with it: always worth a row.
-    pub has_news: bool,
-}
-
-/// How a request relates to its session; handed back to [`FetchSessions::finish`] with the result.
+/// How a request relates to its session; handed back to [`FetchSessions::finish`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Every row is answered and nothing is remembered.
+    /// Every row is answered, and the client gets no session.
     Sessionless,
     /// Every row is answered and a session is made if there is room.
     New {
@@ -114,13 +47,6 @@ pub enum Kind {
     },
 }
 
-impl Kind {
-    /// Whether a row goes into the answer.
-    pub fn answers(self, wanted: &Wanted, sent: Sent) -> bool {
-        !matches!(self, Self::Incremental { .. }) || sent.has_records || sent.has_news || sent.told != wanted.told
-    }
-}
-
 /// The numbers of a fetch request's session fields, and who asks.
 #[derive(Debug, Clone, Copy)]
 pub struct SessionRequest {
@@ -134,8 +60,6 @@ pub struct SessionRequest {
     pub privileged: bool,
 }
 
-type Key = (TopicKey, i32);
-
 #[derive(Debug)]
 struct Session {
     epoch: i32,
@@ -143,73 +67,40 @@ struct Session {
     privileged: bool,
     created_ms: Timestamp,
     last_used_ms: Timestamp,
-    /// Place in the answer's order of each partition.
-    places: HashMap<Key, u64>,
-    partitions: BTreeMap<u64, Wanted>,
-    next_place: u64,
-}
-
-impl Session {
-    fn insert(&mut self, wanted: Wanted) {
-        let key = (wanted.topic.clone(), wanted.partition);
-        if let Some(cached) = self.places.get(&key).and_then(|place| self.partitions.get_mut(place)) {
-            *cached = Wanted { told: cached.told, ..wanted };
-            return;
-        }
-        self.places.insert(key, self.next_place);
-        self.partitions.insert(self.next_place, wanted);
-        self.next_place += 1;
-    }
-
-    fn remove(&mut self, key: &Key) {
-        if let Some(place) = self.places.remove(key) {
-            self.partitions.remove(&place);
-        }
-    }
-
-    /// Remembers what a row says. With records, the partition moves to the tail.
-    fn note(&mut self, wanted: &Wanted, sent: Sent) {
-        let Some(place) = self.places.get_mut(&(wanted.topic.clone(), wanted.partition)) else { return };
-        let Some(cached) = self.partitions.remove(place) else { return };
-        if sent.has_records {
-            *place = self.next_place;
-            self.next_place += 1;
-        }
-        self.partitions.insert(*place, Wanted { told: sent.told, ..cached });
-    }
+    /// That of its slots.
+    weight: usize,
+    /// `None` while a fetch has them.
+    slots: Option<Box<Slots>>,
 }
 
 /// The cache of sessions, bounded by `max.incremental.fetch.session.cache.slots`.
 #[derive(Debug)]
 pub struct FetchSessions {
-    slots: usize,
+    sessions_max: usize,
     sessions: BTreeMap<i32, Session>,
     random: SmallRng,
 }
 
 impl FetchSessions {
     /// An empty cache.
-    pub fn new(slots: usize, seed: u64) -> Self {
-        Self { slots, sessions: BTreeMap::new(), random: SmallRng::seed_from_u64(seed) }
+    pub fn new(sessions_max: usize, seed: u64) -> Self {
+        Self { sessions_max, sessions: BTreeMap::new(), random: SmallRng::seed_from_u64(seed) }
     }
 
-    /// Turns a request into the full list of partitions to read.
+    /// Returns the slots of an incremental fetch. A full fetch gets none, and ends the session that it names.
     ///
-    /// Errors: `FetchSessionIdNotFound`, `InvalidFetchSessionEpoch`, `FetchSessionTopicIdError`; the session stays.
+    /// # Errors
+    /// `FetchSessionIdNotFound`, `InvalidFetchSessionEpoch`, `FetchSessionTopicIdError`.
     pub fn begin(
         &mut self,
         request: SessionRequest,
-        wanted: Vec<Wanted>,
-        forgotten: &[(TopicKey, i32)],
         now: Timestamp,
-    ) -> Result<(Kind, Vec<Wanted>), ResponseError> {
+    ) -> Result<(Kind, Option<Box<Slots>>), ResponseError> {
         let SessionRequest { session_id, session_epoch, by_id, privileged } = request;
         if session_epoch == INITIAL_EPOCH || session_epoch == FINAL_EPOCH {
-            if session_id != NO_SESSION {
-                self.sessions.remove(&session_id);
-            }
+            self.end(session_id);
             let kind = if session_epoch == FINAL_EPOCH { Kind::Sessionless } else { Kind::New { by_id, privileged } };
-            return Ok((kind, last_of_each(wanted)));
+            return Ok((kind, None));
         }
         let session = self.sessions.get_mut(&session_id).ok_or(ResponseError::FetchSessionIdNotFound)?;
         if session.epoch != session_epoch {
@@ -218,40 +109,33 @@ impl FetchSessions {
         if session.by_id != by_id {
             return Err(ResponseError::FetchSessionTopicIdError);
         }
-        let before = session.partitions.len();
-        for partition in &wanted {
-            session.insert(partition.clone());
-        }
-        for key in forgotten {
-            session.remove(key);
-        }
-        let after = session.partitions.len();
-        session.epoch = next_epoch(session.epoch);
-        session.last_used_ms = now;
-        let list = session.partitions.values().cloned().collect();
-
-        if after > PARTITIONS_MAX || (after > before && self.partitions() > PARTITIONS_OF_ALL_MAX) {
-            // The client begins anew, with all that it wants in one request.
-            self.sessions.remove(&session_id);
+        let Some(slots) = session.slots.take() else {
+            // The client has given up the fetch before this one. It begins anew, as after an eviction.
+            self.end(session_id);
             return Err(ResponseError::FetchSessionIdNotFound);
-        }
-        if after == 0 {
-            self.sessions.remove(&session_id);
-            return Ok((Kind::Sessionless, last_of_each(wanted)));
-        }
-        Ok((Kind::Incremental { session_id }, list))
+        };
+        (session.epoch, session.last_used_ms) = (next_epoch(session.epoch), now);
+        Ok((Kind::Incremental { session_id }, Some(slots)))
     }
 
-    /// Records the rows of an answer ([`Kind::answers`]), and returns its session id.
-    pub fn finish(&mut self, kind: Kind, rows: &[(&Wanted, Sent)], now: Timestamp) -> i32 {
+    /// Ends a session, if it exists.
+    pub fn end(&mut self, session_id: i32) {
+        self.sessions.remove(&session_id);
+    }
+
+    /// Keeps the slots of an answered fetch, and returns the session id for the answer.
+    pub fn finish(&mut self, kind: Kind, mut slots: Box<Slots>, now: Timestamp) -> i32 {
         match kind {
             Kind::Sessionless => NO_SESSION,
-            Kind::New { by_id, privileged } => self.create(by_id, privileged, rows, now),
+            Kind::New { by_id, privileged } => self.create(by_id, privileged, slots, now),
             Kind::Incremental { session_id } => {
-                // If it was evicted or closed meanwhile, the answer is still true. Only the next one needs a new session.
+                slots.shrink(PARTITIONS_MAX);
+                // If the session has ended or ends now, the answer is still true. Only the next one needs a new session.
                 if let Some(session) = self.sessions.get_mut(&session_id) {
-                    for (wanted, sent) in rows {
-                        session.note(wanted, *sent);
+                    let (weight, has_grown) = (slots.weight(), slots.weight() > session.weight);
+                    (session.weight, session.slots) = (weight, Some(slots));
+                    if has_grown && (weight > PARTITIONS_MAX || self.weight() > PARTITIONS_OF_ALL_MAX) {
+                        self.end(session_id);
                     }
                 }
                 session_id
@@ -259,8 +143,9 @@ impl FetchSessions {
         }
     }
 
-    fn create(&mut self, by_id: bool, privileged: bool, rows: &[(&Wanted, Sent)], now: Timestamp) -> i32 {
-        if !self.make_room(privileged, rows.len(), now) {
+    fn create(&mut self, by_id: bool, privileged: bool, slots: Box<Slots>, now: Timestamp) -> i32 {
+        let weight = slots.weight();
+        if weight > PARTITIONS_MAX || !self.make_room(privileged, weight, now) {
             return NO_SESSION;
         }
         let id = loop {
@@ -269,41 +154,29 @@ impl FetchSessions {
                 break id;
             }
         };
-        let mut session = Session {
-            epoch: next_epoch(INITIAL_EPOCH),
-            by_id,
-            privileged,
-            created_ms: now,
-            last_used_ms: now,
-            places: HashMap::new(),
-            partitions: BTreeMap::new(),
-            next_place: 0,
-        };
-        for (wanted, sent) in rows {
-            session.insert(Wanted { told: sent.told, ..(*wanted).clone() });
-        }
-        self.sessions.insert(id, session);
+        let (epoch, slots) = (next_epoch(INITIAL_EPOCH), Some(slots));
+        self.sessions
+            .insert(id, Session { epoch, by_id, privileged, created_ms: now, last_used_ms: now, weight, slots });
         id
     }
 
     /// Kafka's eviction: an idle session goes first; else a larger one takes the place of a smaller one that had its
     /// time; followers are never displaced by consumers.
-    fn make_room(&mut self, privileged: bool, size: usize, now: Timestamp) -> bool {
-        let most = PARTITIONS_OF_ALL_MAX;
-        while self.sessions.len() >= self.slots || self.partitions().saturating_add(size) > most {
-            if size > PARTITIONS_MAX || !self.evict(privileged, size, now) {
+    fn make_room(&mut self, privileged: bool, weight: usize, now: Timestamp) -> bool {
+        while self.sessions.len() >= self.sessions_max || self.weight() + weight > PARTITIONS_OF_ALL_MAX {
+            if !self.evict(privileged, weight, now) {
                 return false;
             }
         }
-        size <= PARTITIONS_MAX
+        true
     }
 
-    /// Partitions of all sessions.
-    fn partitions(&self) -> usize {
-        self.sessions.values().map(|session| session.partitions.len()).sum()
+    /// That of all sessions.
+    fn weight(&self) -> usize {
+        self.sessions.values().map(|session| session.weight).sum()
     }
 
-    fn evict(&mut self, privileged: bool, size: usize, now: Timestamp) -> bool {
+    fn evict(&mut self, privileged: bool, weight: usize, now: Timestamp) -> bool {
         let idle = self
             .sessions
             .iter()
@@ -314,22 +187,12 @@ impl FetchSessions {
             self.sessions
                 .iter()
                 .filter(|(_, session)| now - session.created_ms > EVICTION_MS || (privileged && !session.privileged))
-                .map(|(id, session)| ((session.privileged, session.partitions.len()), *id))
+                .map(|(id, session)| ((session.privileged, session.weight), *id))
                 .min()
-                .filter(|(rank, _)| *rank < (privileged, size))
+                .filter(|(rank, _)| *rank < (privileged, weight))
                 .map(|(_, id)| id)
         });
         victim.is_some_and(|id| self.sessions.remove(&id).is_some())
-    }
-
-    /// How many sessions there are.
-    pub fn len(&self) -> usize {
-        self.sessions.len()
-    }
-
-    /// Whether there is none.
-    pub fn is_empty(&self) -> bool {
-        self.sessions.is_empty()
     }
 }
 
@@ -338,145 +201,95 @@ pub fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 
-/// A partition named twice counts once, with its last mention, in the place of its first.
-pub fn last_of_each(wanted: Vec<Wanted>) -> Vec<Wanted> {
-    if !may_repeat(&wanted) {
-        return wanted;
-    }
+/// The memory that all hidden sessions share.
+#[derive(Debug)]
+pub struct HiddenRoom(Arc<Semaphore>);
 
-    let mut places: HashMap<Key, usize> = HashMap::with_capacity(wanted.len());
-    let mut list: Vec<Wanted> = Vec::with_capacity(wanted.len());
-    for partition in wanted {
-        let key = (partition.topic.clone(), partition.partition);
-        if let Some(&place) = places.get(&key) {
-            list[place] = partition;
-        } else {
-            places.insert(key, list.len());
-            list.push(partition);
-        }
+impl Default for HiddenRoom {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(PARTITIONS_OF_ALL_MAX)))
     }
-    list
 }
 
-/// False if no partition is named twice. It hashes each topic once, and no partition.
-fn may_repeat(wanted: &[Wanted]) -> bool {
-    let mut marks = Vec::with_capacity(wanted.len());
-    for of_topic in wanted.chunk_by(|one, next| one.topic == next.topic) {
-        let topic = BuildHasherDefault::<DefaultHasher>::default().hash_one(&of_topic[0].topic);
-        marks.extend(of_topic.iter().map(|wanted| topic.wrapping_add(wanted.partition as u64)));
+/// The slots of the last fetch without a session on one connection. The client does not know of them.
+#[derive(Debug, Default)]
+pub struct HiddenSession {
+    slots: Option<Box<Slots>>,
+    memory: Option<OwnedSemaphorePermit>,
+}
+
+impl HiddenSession {
+    /// The slots for the next fetch.
+    pub fn take(&mut self) -> Box<Slots> {
+        self.slots.take().unwrap_or_default()
     }
-    marks.sort_unstable();
-    marks.windows(2).any(|pair| pair[0] == pair[1])
+
+    /// Keeps the slots of an answered fetch, if there is room.
+    pub fn keep(&mut self, mut slots: Box<Slots>, room: &HiddenRoom) {
+        slots.shrink(PARTITIONS_MAX);
+        let weight = slots.weight();
+        if self.memory.as_ref().map(OwnedSemaphorePermit::num_permits) != Some(weight) {
+            self.memory = None;
+            if weight <= PARTITIONS_MAX {
+                self.memory = Arc::clone(&room.0).try_acquire_many_owned(weight as u32).ok();
+            }
+        }
+        self.slots = self.memory.is_some().then_some(slots);
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::slots::tests::name;
     use super::*;
 
-    fn wanted(partition: i32) -> Wanted {
-        Wanted {
-            topic: TopicKey::Name("t".into()),
-            partition,
-            current_leader_epoch: -1,
-            fetch_offset: 0,
-            last_fetched_epoch: -1,
-            max_bytes: 1 << 20,
-            told: Told::NOTHING,
-        }
-    }
-
-    fn sent(high_watermark: Offset, has_records: bool) -> Sent {
-        Sent { told: Told { high_watermark, log_start_offset: 0 }, has_records, has_news: false }
-    }
-
-    /// The session's id, and for each row whether it is answered.
-    fn finish(sessions: &mut FetchSessions, kind: Kind, rows: &[(Wanted, Sent)], now: Timestamp) -> (i32, Vec<bool>) {
-        let rows = rows.iter().map(|(wanted, sent)| (wanted, *sent));
-        let answered: Vec<_> = rows.clone().filter(|(wanted, sent)| kind.answers(wanted, *sent)).collect();
-        (sessions.finish(kind, &answered, now), rows.map(|(wanted, sent)| kind.answers(wanted, sent)).collect())
-    }
+    const MANY: i32 = PARTITIONS_MAX as i32;
 
     fn request(session_id: i32, session_epoch: i32) -> SessionRequest {
         SessionRequest { session_id, session_epoch, by_id: false, privileged: false }
     }
 
-    fn open(sessions: &mut FetchSessions, partitions: &[i32], now: Timestamp) -> i32 {
-        let list = partitions.iter().copied().map(wanted).collect();
-        let (kind, list) = sessions.begin(request(0, 0), list, &[], now).unwrap();
-        let rows: Vec<_> = list.into_iter().map(|wanted| (wanted, sent(0, false))).collect();
-        finish(sessions, kind, &rows, now).0
+    /// Runs a fetch that names these partitions, and returns the session id of its answer.
+    fn fetch(
+        sessions: &mut FetchSessions,
+        request: SessionRequest,
+        partitions: std::ops::Range<i32>,
+        now: Timestamp,
+    ) -> Result<i32, ResponseError> {
+        let (kind, slots) = sessions.begin(request, now)?;
+        let mut slots = slots.unwrap_or_default();
+        name(&mut slots, partitions);
+        Ok(sessions.finish(kind, slots, now))
     }
 
-    #[test]
-    fn an_incremental_fetch_answers_only_what_changed() {
-        let mut sessions = FetchSessions::new(10, 1);
-        let id = open(&mut sessions, &[0, 1, 2], 0);
-        let (kind, list) = sessions.begin(request(id, 1), vec![], &[], 1).unwrap();
-        let rows: Vec<_> = list
-            .into_iter()
-            .map(|wanted| {
-                let hw = i64::from(wanted.partition == 1);
-                (wanted, sent(hw, false))
-            })
-            .collect();
-        assert_eq!(finish(&mut sessions, kind, &rows, 1), (id, vec![false, true, false]));
-    }
-
-    #[test]
-    fn an_error_is_sent_each_time_and_so_is_the_first_good_row_after_it() {
-        let mut sessions = FetchSessions::new(10, 1);
-        let id = open(&mut sessions, &[0], 0);
-        for (epoch, error_code, answered) in [(1, 3, true), (2, 3, true), (3, 0, true), (4, 0, false)] {
-            let (kind, list) = sessions.begin(request(id, epoch), vec![], &[], 1).unwrap();
-            let failed = Sent { told: Told::NOTHING, has_records: false, has_news: true };
-            let rows = [(list[0].clone(), if error_code == 0 { sent(0, false) } else { failed })];
-            assert_eq!(finish(&mut sessions, kind, &rows, 1).1, vec![answered], "epoch {epoch}");
-        }
-    }
-
-    #[test]
-    fn partitions_with_data_move_to_the_tail() {
-        let mut sessions = FetchSessions::new(10, 1);
-        let id = open(&mut sessions, &[0, 1, 2], 0);
-        let (kind, list) = sessions.begin(request(id, 1), vec![], &[], 1).unwrap();
-        let rows: Vec<_> = list
-            .into_iter()
-            .map(|wanted| {
-                let first = wanted.partition == 0;
-                (wanted, sent(0, first))
-            })
-            .collect();
-        finish(&mut sessions, kind, &rows, 1);
-        let (_, list) = sessions.begin(request(id, 2), vec![], &[], 2).unwrap();
-        assert_eq!(list.iter().map(|wanted| wanted.partition).collect::<Vec<_>>(), [1, 2, 0]);
+    fn open(sessions: &mut FetchSessions, partitions: i32, now: Timestamp) -> i32 {
+        fetch(sessions, request(NO_SESSION, INITIAL_EPOCH), 0..partitions, now).unwrap()
     }
 
     #[test]
     fn what_sessions_remember_is_bounded() {
         let mut sessions = FetchSessions::new(1000, 1);
-        let many: Vec<i32> = (0..PARTITIONS_MAX as i32).collect();
-        assert_eq!(open(&mut sessions, &(0..=PARTITIONS_MAX as i32).collect::<Vec<_>>(), 0), NO_SESSION);
+        assert_eq!(open(&mut sessions, MANY + 1, 0), NO_SESSION);
         for _ in 0..3 {
-            assert_ne!(open(&mut sessions, &many, 0), NO_SESSION);
+            assert_ne!(open(&mut sessions, MANY, 0), NO_SESSION);
         }
         // One that grows request by request.
-        let id = open(&mut sessions, &many[1..], 0);
-        sessions.begin(request(id, 1), vec![wanted(0)], &[], 1).unwrap();
-        assert_eq!(sessions.partitions(), PARTITIONS_OF_ALL_MAX);
-        assert_eq!(open(&mut sessions, &[0], 1), NO_SESSION);
-        let refused = sessions.begin(request(id, 2), vec![wanted(-1)], &[], 1);
-        assert_eq!(refused.unwrap_err(), ResponseError::FetchSessionIdNotFound);
-        let next = open(&mut sessions, &[0], 1);
-        assert_ne!(next, NO_SESSION);
+        let id = open(&mut sessions, MANY - 1, 0);
+        assert_eq!(fetch(&mut sessions, request(id, 1), MANY - 1..MANY, 1), Ok(id));
+        assert_eq!(sessions.weight(), PARTITIONS_OF_ALL_MAX);
+        assert_eq!(open(&mut sessions, 1, 1), NO_SESSION);
+        assert_eq!(fetch(&mut sessions, request(id, 2), MANY..MANY + 1, 1), Ok(id));
+        assert_eq!(fetch(&mut sessions, request(id, 3), 0..0, 1), Err(ResponseError::FetchSessionIdNotFound));
+        assert_ne!(open(&mut sessions, 1, 1), NO_SESSION);
         // Those that nobody uses make room.
-        assert_ne!(open(&mut sessions, &many, EVICTION_MS + 2), NO_SESSION);
-        assert!(sessions.partitions() <= PARTITIONS_OF_ALL_MAX);
+        assert_ne!(open(&mut sessions, MANY, EVICTION_MS + 2), NO_SESSION);
+        assert!(sessions.weight() <= PARTITIONS_OF_ALL_MAX);
     }
 
     #[test]
     fn refuses_what_kafka_refuses_and_keeps_the_session() {
         let mut sessions = FetchSessions::new(10, 1);
-        let id = open(&mut sessions, &[0], 0);
+        let id = open(&mut sessions, 1, 0);
         let other = if id == 7 { 8 } else { 7 };
         let by_id = SessionRequest { by_id: true, ..request(id, 1) };
         for (asked, error) in [
@@ -485,36 +298,44 @@ mod tests {
             (request(id, 2), ResponseError::InvalidFetchSessionEpoch),
             (by_id, ResponseError::FetchSessionTopicIdError),
         ] {
-            assert_eq!(sessions.begin(asked, vec![], &[], 1).unwrap_err(), error);
+            assert_eq!(fetch(&mut sessions, asked, 0..0, 1), Err(error));
         }
-        assert!(sessions.begin(request(id, 1), vec![], &[], 1).is_ok());
+        assert_eq!(fetch(&mut sessions, request(id, 1), 0..0, 1), Ok(id));
     }
 
     #[test]
-    fn forgetting_the_last_partition_ends_the_session() {
+    fn a_fetch_that_overtakes_another_ends_the_session() {
         let mut sessions = FetchSessions::new(10, 1);
-        let id = open(&mut sessions, &[0], 0);
-        let (kind, list) = sessions.begin(request(id, 1), vec![], &[(TopicKey::Name("t".into()), 0)], 1).unwrap();
-        assert_eq!((kind, list), (Kind::Sessionless, vec![]));
-        assert!(sessions.is_empty());
+        let id = open(&mut sessions, 1, 0);
+        let (kind, slots) = sessions.begin(request(id, 1), 1).unwrap();
+        assert_eq!(fetch(&mut sessions, request(id, 2), 0..0, 1), Err(ResponseError::FetchSessionIdNotFound));
+        assert_eq!(sessions.finish(kind, slots.unwrap(), 1), id);
+        assert!(sessions.sessions.is_empty());
     }
 
     #[test]
     fn a_full_cache_gives_a_slot_only_for_an_idle_one() {
         let mut sessions = FetchSessions::new(1, 1);
-        let first = open(&mut sessions, &[0], 0);
-        assert_eq!(open(&mut sessions, &[0], EVICTION_MS), NO_SESSION);
-        let second = open(&mut sessions, &[0], EVICTION_MS + 1);
-        assert!(second != NO_SESSION && second != first && sessions.len() == 1);
+        let first = open(&mut sessions, 1, 0);
+        assert_eq!(open(&mut sessions, 1, EVICTION_MS), NO_SESSION);
+        let second = open(&mut sessions, 1, EVICTION_MS + 1);
+        assert!(second != NO_SESSION && second != first && sessions.sessions.len() == 1);
     }
 
     #[test]
-    fn a_partition_that_is_named_twice_counts_once_with_its_last_offset() {
-        let (other, later) =
-            (Wanted { topic: TopicKey::Name("u".into()), ..wanted(0) }, Wanted { fetch_offset: 9, ..wanted(0) });
-        let distinct = vec![wanted(1), wanted(0), other.clone()];
-        assert!(!may_repeat(&distinct));
-        assert_eq!(last_of_each([distinct, vec![later.clone()]].concat()), [wanted(1), later, other]);
+    fn hidden_sessions_share_their_room_and_free_it_with_their_connection() {
+        let room = HiddenRoom(Arc::new(Semaphore::new(10)));
+        let kept = |session: &mut HiddenSession, partitions| {
+            let mut slots = session.take();
+            slots.begin_full();
+            name(&mut slots, 0..partitions);
+            session.keep(slots, &room);
+            session.slots.is_some()
+        };
+        let (mut one, mut other) = (HiddenSession::default(), HiddenSession::default());
+        assert!(kept(&mut one, 4) && kept(&mut one, 8) && !kept(&mut other, 3));
+        drop(one);
+        assert!(kept(&mut other, 3));
     }
 
     #[test]

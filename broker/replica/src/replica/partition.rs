@@ -82,6 +82,8 @@ pub struct Partition {
     metadata_offset: AtomicI64,
     /// The last stable offset that waiting fetches have last heard of; it changes under the lock of the core.
     told_stable_offset: AtomicI64,
+    /// The same for the log start offset; it changes under the append lock.
+    told_start_offset: AtomicI64,
     /// Locked after the core.
     pending: Mutex<Pending>,
     mirrored: Mutex<Mirrored>,
@@ -119,6 +121,7 @@ impl Partition {
             meters: host.traffic.of_topic(topic_id),
             log_dir: AtomicUsize::new(log_dir),
             told_stable_offset: AtomicI64::new(log.reader().last_stable_offset(core.published().high_watermark)),
+            told_start_offset: AtomicI64::new(log.position().log_start_offset),
             config: ArcSwap::new(Arc::clone(log.config())),
             reader: log.reader(),
             log: tokio::sync::Mutex::new(log),
@@ -442,9 +445,8 @@ impl Partition {
         Ok(start)
     }
 
-    /// Wakes consumers and followers after the log start has moved.
+    /// Wakes the followers after the log start has moved.
     pub fn tell_of_log_start(&self) {
-        self.fetch_waiters.wake_all();
         self.followers.wake_all(self);
     }
 
@@ -479,6 +481,16 @@ impl Partition {
         let position = log.position();
         self.decide(log, |core, context| core.on_log(position, context));
         self.followers.on_log_end(self, position.log_end_offset);
+        if self.told_start_offset.load(Ordering::Relaxed) != position.log_start_offset {
+            self.told_start_offset.store(position.log_start_offset, Ordering::Relaxed);
+            self.fetch_waiters.wake_all();
+        }
+    }
+
+    /// Whether waiting fetches may not have been told yet of a change that a plan has seen.
+    pub(crate) fn may_report_later(&self) -> bool {
+        drop(self.core.lock());
+        self.log.try_lock().is_err() || self.is_offline()
     }
 
     /// Does what the core wants after an event. Under the append lock, so that the log hears of high watermarks in order, and

@@ -1,27 +1,30 @@
 //! The long poll of a fetch: one waiter object stands in the lists of all its partitions until enough bytes arrived,
 //! something else happened that the client must hear of, or the deadline passes. No polling interval.
 //!
-//! A partition tells its waiters how many bytes became readable; only the one whose count is reached wakes.
+//! A partition tells its waiters how many bytes became readable; only the one whose count is reached wakes. A waiter that
+//! is woken leaves the list. One that watches a partition also learns that it was this one.
 //! Source: `kafka.server.DelayedFetch`.
 
 use std::cell::LazyCell;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// One waiting fetch.
+/// One waiting fetch, or the fetches of one session.
 #[derive(Debug)]
 pub struct FetchWaiter {
     missing_bytes: AtomicI64,
+    /// The slots whose partitions have changed since they were watched.
+    changed: Mutex<Vec<usize>>,
     woken: Notify,
 }
 
 impl FetchWaiter {
     /// A waiter that no bytes have reached yet and that misses none.
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { missing_bytes: AtomicI64::new(0), woken: Notify::new() })
+        Arc::new(Self { missing_bytes: AtomicI64::new(0), changed: Mutex::default(), woken: Notify::new() })
     }
 
     /// The count before a read, for [`FetchWaiter::expect`] after it.
@@ -42,61 +45,81 @@ impl FetchWaiter {
         self.woken.notified().await;
     }
 
-    fn arrived(&self, bytes: impl FnOnce() -> i64) {
+    /// Sets the count to 0, and takes the changed slots. They must be watched again.
+    pub(crate) fn take_changed(&self) -> Vec<usize> {
+        self.missing_bytes.store(0, Ordering::Release);
+        std::mem::take(&mut self.changed.lock())
+    }
+
+    pub(crate) fn has_changed(&self, slot: usize) -> bool {
+        self.changed.lock().contains(&slot)
+    }
+
+    /// Returns whether it still misses bytes.
+    fn arrived(&self, bytes: impl FnOnce() -> i64) -> bool {
         // Most fetches wait for any byte at all.
         let bytes = if self.count() <= 1 { 1 } else { bytes() };
-        if self.missing_bytes.fetch_sub(bytes, Ordering::AcqRel) <= bytes {
-            self.woken.notify_one();
-        }
+        self.missing_bytes.fetch_sub(bytes, Ordering::AcqRel) > bytes
     }
 }
 
 /// The waiters of one partition.
 #[derive(Debug, Default)]
 pub struct FetchWaiters {
-    waiting: Mutex<Vec<Weak<FetchWaiter>>>,
-    changes: AtomicU64,
+    /// Each with the slot that it has not been told of yet.
+    waiting: Mutex<Vec<(Weak<FetchWaiter>, Option<usize>)>>,
 }
 
 impl FetchWaiters {
-    /// Grows whenever waiters are told of something. A plan that was made after a call holds until the number changes.
-    pub fn changes(&self) -> u64 {
-        self.changes.load(Ordering::Acquire)
-    }
-
-    /// Adds a waiter, unless it stands here already; it leaves by being dropped.
+    /// Adds a waiter, unless it stands here already. It leaves when it is woken or dropped.
     pub fn add(&self, waiter: &Arc<FetchWaiter>) {
-        let is_here = self.waiting.lock().iter().any(|other| std::ptr::eq(other.as_ptr(), Arc::as_ptr(waiter)));
-        if !is_here {
-            self.add_new(waiter);
-        }
+        self.enter(waiter, None);
     }
 
-    /// The same for a waiter that is not here yet. The cost does not grow with the other waiters.
-    pub fn add_new(&self, waiter: &Arc<FetchWaiter>) {
+    /// The same, and the next change marks `slot` as changed.
+    pub(crate) fn watch(&self, waiter: &Arc<FetchWaiter>, slot: usize) {
+        self.enter(waiter, Some(slot));
+    }
+
+    fn enter(&self, waiter: &Arc<FetchWaiter>, slot: Option<usize>) {
         let mut waiting = self.waiting.lock();
+        if let Some(entry) = waiting.iter_mut().find(|(other, _)| std::ptr::eq(other.as_ptr(), Arc::as_ptr(waiter))) {
+            entry.1 = slot;
+            return;
+        }
+
         // Without this a partition that nobody writes to would gather the dead of every poll.
         if waiting.len() >= 8 && waiting.len() == waiting.capacity() {
-            waiting.retain(|waiter| waiter.strong_count() > 0);
+            waiting.retain(|(waiter, _)| waiter.strong_count() > 0);
             let living = waiting.len();
             waiting.reserve(living);
         }
-        waiting.push(Arc::downgrade(waiter));
+        waiting.push((Arc::downgrade(waiter), slot));
     }
 
     /// So many bytes more can be read; they are counted only if somebody needs the number.
     pub fn arrived(&self, count_bytes: impl FnOnce() -> i64) {
-        self.changes.fetch_add(1, Ordering::Release);
         let bytes = LazyCell::new(count_bytes);
-        self.waiting.lock().retain(|waiter| waiter.upgrade().inspect(|waiter| waiter.arrived(|| *bytes)).is_some());
+        self.tell(|waiter| waiter.arrived(|| *bytes));
     }
 
     /// Something every reader must look at: another leader, a moved log start, a failed or deleted log.
     pub fn wake_all(&self) {
-        self.changes.fetch_add(1, Ordering::Release);
-        for waiter in self.waiting.lock().drain(..).filter_map(|waiter| waiter.upgrade()) {
-            waiter.woken.notify_one();
-        }
+        self.tell(|_| false);
+    }
+
+    fn tell(&self, keeps_waiting: impl Fn(&FetchWaiter) -> bool) {
+        self.waiting.lock().retain_mut(|(waiter, slot)| {
+            let Some(waiter) = waiter.upgrade() else { return false };
+            if let Some(slot) = slot.take() {
+                waiter.changed.lock().push(slot);
+            }
+            let stays = keeps_waiting(&waiter);
+            if !stays {
+                waiter.woken.notify_one();
+            }
+            stays
+        });
     }
 }
 
@@ -133,10 +156,21 @@ mod tests {
     #[test]
     fn bytes_are_not_counted_for_those_who_wait_for_any() {
         let (waiters, waiter) = (FetchWaiters::default(), missing(1));
-        waiters.add_new(&waiter);
-        let changes = waiters.changes();
+        waiters.add(&waiter);
         waiters.arrived(|| panic!("nobody needs the number"));
-        assert!(is_woken(&waiter) && waiters.changes() != changes);
+        assert!(is_woken(&waiter));
+    }
+
+    #[test]
+    fn a_slot_is_marked_once_and_a_session_that_nobody_uses_leaves_the_list() {
+        let (waiters, waiter) = (FetchWaiters::default(), missing(100));
+        waiters.watch(&waiter, 7);
+        waiters.arrived(|| 10);
+        waiters.arrived(|| 10);
+        assert_eq!((waiter.count(), waiter.take_changed()), (80, vec![7]));
+        waiters.watch(&waiter, 7);
+        waiters.arrived(|| 10);
+        assert!(waiters.waiting.lock().is_empty() && waiter.has_changed(7));
     }
 
     #[test]

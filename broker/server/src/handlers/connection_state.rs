@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use milena_replica::fetch::session::HiddenSession;
 use parking_lot::Mutex;
 
 use super::support::refusals::Refusals;
@@ -18,6 +19,7 @@ pub struct ConnectionState {
     pub(super) refusals: Mutex<Refusals>,
     pub(crate) connected: Arc<Connected>,
     pub(super) share_sessions: OnceLock<SessionOwner>,
+    pub(super) fetch_session: Mutex<HiddenSession>,
 }
 
 impl ConnectionState {
@@ -28,6 +30,7 @@ impl ConnectionState {
             has_produced: false.into(),
             refusals: Mutex::default(),
             share_sessions: OnceLock::new(),
+            fetch_session: Mutex::default(),
         }
     }
 

@@ -21,13 +21,11 @@ use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_partition::ClientMetadata;
 use milena_protocol::fetch_request::{FetchRequest, FetchTopic};
 use milena_protocol::fetch_response::{FetchResponse, PartitionResponse, TopicResponse};
-use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_replica::fetch::convert::ANSWER_BYTES_MAX;
-use milena_replica::fetch::read::{self, Failure, Read, Source, Wait};
-use milena_replica::fetch::session::{
-    FINAL_EPOCH, Kind, NO_SESSION, SessionRequest, Told, TopicKey, Wanted, last_of_each,
-};
-use milena_replica::replica::partition::{Isolation, Partition};
+use milena_replica::fetch::read::{self, Failure, Read, Readable, Source, Wait};
+use milena_replica::fetch::session::{FINAL_EPOCH, Kind, NO_SESSION, SessionRequest};
+use milena_replica::fetch::slots::{Slots, TopicKey, Viewer, Wanted};
+use milena_replica::replica::partition::Isolation;
 
 use super::context::Context;
 use super::support::errors::code_of;
@@ -43,7 +41,7 @@ const TOPIC_IDS: i16 = 13;
 /// Which topics the sender of a request may read.
 #[derive(Clone, Copy)]
 enum Access {
-    /// A consumer needs this permission for each topic. Every read checks it again, also within a fetch session.
+    /// A consumer needs this permission for each topic. Every plan checks it again, also within a fetch session.
     Consumer(OnTopic),
     /// A replica may read all topics.
     Replica,
@@ -73,7 +71,7 @@ impl Access {
     }
 
     /// The partitions that the sender may read, one result for each of `wanted`.
-    fn find(self, context: &Context<'_>, wanted: &[Wanted]) -> Vec<Result<Arc<Partition>, Failure>> {
+    fn find(self, context: &Context<'_>, wanted: &[&Wanted]) -> Vec<Readable> {
         let (image, mut found) = (context.node.image(), Vec::with_capacity(wanted.len()));
         let replicas = &context.node.replicas;
         for of_topic in wanted.chunk_by(|one, next| one.topic == next.topic) {
@@ -123,19 +121,26 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         return follower::handle(context, request).await;
     }
     let Some(isolation) = isolation(request.isolation_level) else { return refuse_isolation(context, &request) };
-    let (kind, wanted) = match begin(context, &request, is_replica) {
+    let (kind, mut slots) = match begin(context, &request, is_replica) {
         Ok(begun) => begun,
         Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..FetchResponse::default() }),
     };
+    slots.set_viewer(Viewer {
+        principal: context.connection.principal.clone(),
+        host: context.connection.peer.ip(),
+        replica_id: request.replica.id,
+        isolation,
+        reads_followers: context.version >= RACK,
+    });
+
     let quotas = ConsumerQuotas::of(context).filter(|_| !is_replica);
     if let Some(quotas) = &quotas {
         request.max_bytes = request.max_bytes.min(quotas.bytes_max(context));
     }
-    let reading = pin!(async {
+    let reading = async {
         let magic = converted::magic(context.version);
         let read = Read {
-            wanted: &wanted,
-            find: &|| access.find(context, &wanted),
+            find: &|wanted| access.find(context, wanted),
             isolation,
             source: source(context, &request),
             min_bytes: request.min_bytes,
@@ -146,22 +151,28 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
             host: context.node.replicas.host(),
         };
         match magic {
-            Some(magic) => Box::pin(converted::read(context, &read, request.max_bytes, magic)).await,
-            None => (read.records().await, None),
+            Some(magic) => Box::pin(converted::read(context, &read, &mut slots, request.max_bytes, magic)).await,
+            None => (read.records(&mut slots).await, None),
         }
-    });
-    let found = match quotas {
-        Some(quotas) => quotas.charge(context, reading, |(rows, _)| charged_bytes(rows)).await,
-        None => Ok(reading.await),
     };
-    match found {
-        Ok((rows, _being_made)) => respond(context, answer::make(context, kind, &wanted, rows)),
-        Err(throttle_time_ms) => {
-            // The session stays, and does not remember the rows as sent.
-            let session_id = if let Kind::Incremental { session_id } = kind { session_id } else { 0 };
-            respond(context, FetchResponse { throttle_time_ms, session_id, ..FetchResponse::default() })
+    let found = {
+        let reading = pin!(reading);
+        match quotas {
+            Some(quotas) => quotas.charge(context, reading, |(rows, _)| charged_bytes(rows)).await,
+            None => Ok(reading.await),
         }
+    };
+    let (mut response, _being_made) = match found {
+        Ok((rows, being_made)) => (answer::make(context, kind, isolation, &mut slots, rows), being_made),
+        // A session stays, and does not remember the rows as sent.
+        Err(throttle_time_ms) => (FetchResponse { throttle_time_ms, ..FetchResponse::default() }, None),
+    };
+    match kind {
+        Kind::Sessionless => context.connection.state.fetch_session.lock().keep(slots, &context.node.hidden_room),
+        Kind::New { .. } if response.throttle_time_ms > 0 => {}
+        _ => response.session_id = context.node.fetch_sessions.lock().finish(kind, slots, context.node.now()),
     }
+    respond(context, response)
 }
 
 /// The bytes that count against `consumer_byte_rate`: the records, and the fields of the partitions that have some.
@@ -179,37 +190,36 @@ fn isolation(level: i8) -> Option<Isolation> {
 }
 
 /// All partitions to read: those of the request, or of its session.
-fn begin(
-    context: &Context<'_>,
-    request: &FetchRequest,
-    privileged: bool,
-) -> Result<(Kind, Vec<Wanted>), ResponseError> {
+fn begin(context: &Context<'_>, request: &FetchRequest, privileged: bool) -> Result<(Kind, Box<Slots>), ResponseError> {
     fn key<P>(topic: &FetchTopic<P>, by_id: bool) -> TopicKey {
         if by_id { TopicKey::Id(topic.id) } else { TopicKey::Name(Arc::clone(&topic.name)) }
     }
 
-    let (FetchRequest { session_id, session_epoch, .. }, by_id) = (request, context.version >= TOPIC_IDS);
-    let mut wanted = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
-    for topic in &request.topics {
-        wanted.extend(topic.partitions.iter().map(|partition| Wanted {
-            topic: key(topic, by_id),
-            partition: partition.index,
-            current_leader_epoch: partition.current_leader_epoch,
-            fetch_offset: partition.fetch_offset,
-            last_fetched_epoch: partition.last_fetched_epoch.max(NO_LEADER_EPOCH),
-            max_bytes: partition.max_bytes,
-            told: Told::NOTHING,
-        }));
-    }
-    if (*session_id, *session_epoch) == (NO_SESSION, FINAL_EPOCH) {
-        return Ok((Kind::Sessionless, last_of_each(wanted)));
+    let (&FetchRequest { session_id, session_epoch, .. }, by_id) = (request, context.version >= TOPIC_IDS);
+    let name = |slots: &mut Slots| request.topics.iter().for_each(|it| slots.name(&key(it, by_id), &it.partitions));
+    let (sessions, session) =
+        (&context.node.fetch_sessions, SessionRequest { session_id, session_epoch, by_id, privileged });
+    let (mut kind, slots) = match (session_id, session_epoch) {
+        (NO_SESSION, FINAL_EPOCH) => (Kind::Sessionless, None),
+        _ => sessions.lock().begin(session, context.node.now())?,
+    };
+    if let Some(mut slots) = slots {
+        slots.begin_incremental();
+        name(&mut slots);
+        request.forgotten.iter().for_each(|topic| slots.forget(&key(topic, by_id), &topic.partitions));
+        if !slots.is_empty() {
+            return Ok((kind, slots));
+        }
+        // A session ends with its last partition.
+        sessions.lock().end(session_id);
+        kind = Kind::Sessionless;
     }
 
-    let forgotten = request.forgotten.iter();
-    let forgotten: Vec<_> =
-        forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (key(topic, by_id), *index))).collect();
-    let session = SessionRequest { session_id: *session_id, session_epoch: *session_epoch, by_id, privileged };
-    context.node.fetch_sessions.lock().begin(session, wanted, &forgotten, context.node.now())
+    let hidden = &context.connection.state.fetch_session;
+    let mut slots = if kind == Kind::Sessionless { hidden.lock().take() } else { Box::default() };
+    slots.begin_full();
+    name(&mut slots);
+    Ok((kind, slots))
 }
 
 fn source<'a>(context: &Context<'a>, request: &'a FetchRequest) -> Source<'a> {

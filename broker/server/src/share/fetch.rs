@@ -10,7 +10,7 @@ use milena_coordinator::share_state::SharePartitionKey;
 use milena_protocol::messages::share_fetch::AcquiredRecords;
 use milena_protocol::{Chunk, FileRange, Offset};
 use milena_replica::fetch::read::{Read, Source, Wait, checked};
-use milena_replica::fetch::session::{Told, TopicKey, Wanted};
+use milena_replica::fetch::slots::{Position, TopicKey, Wanted};
 use milena_replica::metrics::traffic::Counted;
 use milena_replica::replica::partition::{FetchSpec, Isolation, Partition, PartitionError, Refusal};
 use milena_replica::replica::waiters::FetchWaiter;
@@ -231,15 +231,16 @@ impl Fetch<'_> {
         let wanted = |one: &Open<'_>| Wanted {
             topic: TopicKey::Id(one.row.key.topic_id),
             partition: one.row.key.partition,
-            current_leader_epoch: -1,
-            fetch_offset: one.from,
-            last_fetched_epoch: -1,
-            max_bytes: self.max_bytes,
-            told: Told::NOTHING,
+            position: Position {
+                current_leader_epoch: -1,
+                fetch_offset: one.from,
+                last_fetched_epoch: -1,
+                max_bytes: self.max_bytes,
+            },
         };
+        let wanted: Vec<Wanted> = open.iter().map(wanted).collect();
         let read = Read {
-            wanted: &open.iter().map(wanted).collect::<Vec<_>>(),
-            find: &|| open.iter().map(|one| Ok(Arc::clone(&one.partition))).collect(),
+            find: &|_| open.iter().map(|one| Ok(Arc::clone(&one.partition))).collect(),
             isolation: self.isolation(),
             source: Source::Leader,
             min_bytes: self.min_bytes,
@@ -248,7 +249,7 @@ impl Fetch<'_> {
             wait: self.wait,
             host: self.shares.replicas.host(),
         };
-        read.missing_bytes()
+        read.missing_bytes(&wanted.iter().collect::<Vec<_>>())
     }
 
     /// Reads what the window wants, and acquires records of it.

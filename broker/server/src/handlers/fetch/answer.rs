@@ -8,9 +8,10 @@ use milena_protocol::fetch_response::{
 };
 use milena_protocol::file_range::Chunk;
 use milena_replica::fetch::read::{Failure, Row};
-use milena_replica::fetch::session::{Kind, Sent, Told, TopicKey, Wanted};
+use milena_replica::fetch::session::Kind;
+use milena_replica::fetch::slots::{Offsets, Slots, TopicKey, Wanted};
 use milena_replica::metrics::traffic::Counted;
-use milena_replica::replica::partition::{Fetched, Found, PartitionError};
+use milena_replica::replica::partition::{Fetched, Found, Isolation, PartitionError};
 use uuid::Uuid;
 
 use super::super::support::endpoints::{current_leader, endpoint};
@@ -23,75 +24,70 @@ const STORAGE_ERROR: i16 = 6;
 /// An answer that is being made.
 struct Answer<'a> {
     context: &'a Context<'a>,
-    kind: Kind,
     topics: Vec<TopicResponse>,
-    last_topic: Option<&'a TopicKey>,
-    /// For the session.
-    sent: Vec<(&'a Wanted, Sent)>,
+    last_topic: Option<TopicKey>,
+    /// The rows of partitions that the consumer cannot see in the metadata.
+    unknown: Vec<Row>,
     /// The leaders that rows name.
     leaders: Vec<i32>,
 }
 
-/// The answer for `wanted`, with one of `rows` for each.
-pub(super) fn make<'a>(context: &'a Context<'a>, kind: Kind, wanted: &'a [Wanted], rows: Vec<Row>) -> FetchResponse {
-    let mut answer =
-        Answer { context, kind, topics: Vec::new(), last_topic: None, sent: Vec::new(), leaders: Vec::new() };
-    let (mut rows, mut unknown) = (rows.into_iter(), Vec::new());
-    for of_topic in wanted.chunk_by(|one, next| one.topic == next.topic) {
-        count(rows.as_slice().get(..of_topic.len()).unwrap_or_default());
-        for (wanted, row) in of_topic.iter().zip(&mut rows) {
-            if row.is_known() { answer.add(wanted, row, of_topic.len()) } else { unknown.push((wanted, row)) }
+/// The answer with `rows`, and in a full fetch also with the quiet slots.
+pub(super) fn make(
+    context: &Context<'_>,
+    kind: Kind,
+    isolation: Isolation,
+    slots: &mut Slots,
+    mut rows: Vec<Row>,
+) -> FetchResponse {
+    let mut answer = Answer { context, topics: Vec::new(), last_topic: None, unknown: Vec::new(), leaders: Vec::new() };
+    rows.retain(|row| slots.send(row.slot, row.sent()));
+    let mut rows = rows.into_iter();
+    if !matches!(kind, Kind::Incremental { .. }) {
+        for of_topic in slots.of_full_fetch() {
+            let room = of_topic.len();
+            for (wanted, offsets) in of_topic {
+                if let Some(offsets) = offsets {
+                    answer.push(&wanted.topic, quiet(wanted.partition, offsets, isolation), room);
+                } else if let Some(row) = rows.next() {
+                    answer.add(row, room);
+                }
+            }
         }
     }
-    // Kafka answers the partitions that it has read first, then unknown topic ids, then the other refused partitions.
-    unknown.sort_by_key(|(_, row)| !matches!(row.outcome, Err(Failure::UnknownTopicId)));
-    for (wanted, row) in unknown {
-        answer.add(wanted, row, 1);
-    }
+    rows.for_each(|row| answer.add(row, 1));
     answer.finish()
 }
 
-/// Counts the rows of one topic for the metrics.
-fn count(rows: &[Row]) {
-    let Some(partition) = rows.iter().find_map(|row| row.partition.as_ref()) else { return };
-    let (mut fetched, mut bytes, mut failed) = (0, 0, 0);
-    for row in rows.iter().filter(|row| row.partition.is_some()) {
-        fetched += 1;
-        bytes += row.records.as_ref().map_or(0, Chunk::len) as u64;
-        failed += u64::from(matches!(
-            row.outcome,
-            Err(Failure::Partition(PartitionError::Storage(_) | PartitionError::Tier(_)))
-        ));
+impl Answer<'_> {
+    /// Adds a row. If it begins a topic, that gets `room` for so many rows.
+    fn add(&mut self, row: Row, room: usize) {
+        if !row.is_known() {
+            return self.unknown.push(row);
+        }
+        let Row { wanted, partition, outcome, records, .. } = row;
+        if let Some(partition) = partition {
+            let has_failed =
+                matches!(outcome, Err(Failure::Partition(PartitionError::Storage(_) | PartitionError::Tier(_))));
+            partition.count(Counted::BytesOut, records.as_ref().map_or(0, Chunk::len) as u64);
+            partition.count(Counted::FailedFetchRequests, has_failed.into());
+        }
+        let response = match outcome {
+            Ok(fetched) => served(wanted.partition, fetched, records),
+            Err(failure) => self.refused(&wanted, &failure, true),
+        };
+        self.push(&wanted.topic, response, room);
     }
-    partition.count(Counted::FetchRequests, fetched);
-    partition.count(Counted::BytesOut, bytes);
-    partition.count(Counted::FailedFetchRequests, failed);
-}
 
-impl<'a> Answer<'a> {
-    /// Adds a row, unless the session leaves it out. The request has `rows_of_topic` rows of its topic side by side.
-    fn add(&mut self, wanted: &'a Wanted, row: Row, rows_of_topic: usize) {
-        let sent = sent(&row);
-        if !self.kind.answers(wanted, sent) {
-            return;
-        }
-        if self.kind != Kind::Sessionless {
-            self.sent.push((wanted, sent));
-        }
-
-        if self.last_topic.replace(&wanted.topic) != Some(&wanted.topic) {
-            let (topic, topic_id) = match &wanted.topic {
+    fn push(&mut self, key: &TopicKey, response: PartitionResponse, room: usize) {
+        if self.last_topic.as_ref() != Some(key) {
+            let (topic, topic_id) = match key {
                 TopicKey::Name(name) => (Arc::clone(name), Uuid::nil()),
                 TopicKey::Id(id) => (Arc::default(), *id),
             };
-            let room = if matches!(self.kind, Kind::Incremental { .. }) { 1 } else { rows_of_topic };
             self.topics.push(TopicResponse { topic, topic_id, partitions: Vec::with_capacity(room) });
+            self.last_topic = Some(key.clone());
         }
-        let is_known = row.is_known();
-        let response = match row.outcome {
-            Ok(fetched) => served(wanted.partition, fetched, row.records),
-            Err(failure) => self.refused(wanted, &failure, is_known),
-        };
         if let Some(topic) = self.topics.last_mut() {
             topic.partitions.push(response);
         }
@@ -117,12 +113,19 @@ impl<'a> Answer<'a> {
         response
     }
 
-    fn finish(self) -> FetchResponse {
-        let Self { context, kind, topics, sent, leaders, .. } = self;
-        let mut response = FetchResponse { responses: topics, ..FetchResponse::default() };
-        if kind != Kind::Sessionless {
-            response.session_id = context.node.fetch_sessions.lock().finish(kind, &sent, context.node.now());
+    fn finish(mut self) -> FetchResponse {
+        // Kafka answers the partitions that it has read first, then unknown topic ids, then the other refused partitions.
+        let mut unknown = std::mem::take(&mut self.unknown);
+        unknown.sort_by_key(|row| !matches!(row.outcome, Err(Failure::UnknownTopicId)));
+        for Row { wanted, outcome, .. } in unknown {
+            if let Err(failure) = outcome {
+                let response = self.refused(&wanted, &failure, false);
+                self.push(&wanted.topic, response, 1);
+            }
         }
+
+        let Self { context, topics, leaders, .. } = self;
+        let mut response = FetchResponse { responses: topics, ..FetchResponse::default() };
         if !leaders.is_empty() && context.version >= NODE_ENDPOINTS {
             response.node_endpoints = node_endpoints(context, leaders);
         }
@@ -130,12 +133,14 @@ impl<'a> Answer<'a> {
     }
 }
 
-fn sent(row: &Row) -> Sent {
-    let Ok(Fetched { high_watermark, log_start_offset, ref found, .. }) = row.outcome else {
-        return Sent { told: Told::NOTHING, has_records: false, has_news: true };
-    };
-    let told = Told { high_watermark, log_start_offset };
-    Sent { told, has_records: row.records.is_some(), has_news: found.is_news() }
+fn quiet(index: i32, offsets: Offsets, isolation: Isolation) -> PartitionResponse {
+    PartitionResponse {
+        high_watermark: offsets.high_watermark,
+        last_stable_offset: offsets.last_stable,
+        log_start_offset: offsets.log_start,
+        aborted_transactions: (isolation == Isolation::ReadCommitted).then(Vec::new),
+        ..PartitionResponse::new(index, 0)
+    }
 }
 
 fn served(index: i32, fetched: Fetched, records: Option<Chunk>) -> PartitionResponse {

@@ -14,7 +14,7 @@ use milena_protocol::legacy::message_set::Magic;
 use milena_protocol::legacy::message_set_down::DownConvertError;
 use milena_replica::fetch::convert::{ANSWER_BYTES_MAX, ConvertError, first_messages};
 use milena_replica::fetch::read::{Failure, Read, Row};
-use milena_replica::fetch::session::Wanted;
+use milena_replica::fetch::slots::{Slots, Wanted};
 use milena_replica::replica::partition::{LocalRange, Partition};
 use milena_storage::CompressionType;
 use tokio::sync::SemaphorePermit;
@@ -38,11 +38,12 @@ pub(super) fn magic(version: i16) -> Option<Magic> {
 pub(super) async fn read<'a>(
     context: &Context<'a>,
     read: &Read<'_>,
+    slots: &mut Slots,
     max_bytes: i32,
     magic: Magic,
 ) -> (Vec<Row>, Option<SemaphorePermit<'a>>) {
     loop {
-        let mut rows = read.planned().await;
+        let mut rows = read.planned(slots).await;
         let found_bytes = rows.iter().any(|row| row.planned_bytes() > 0);
         let seat = context.connection.seat.as_deref();
         let permit = if found_bytes { context.node.fetch_conversions.answer(seat).await.ok() } else { None };
@@ -54,7 +55,7 @@ pub(super) async fn read<'a>(
 
         drop(permit);
         // All that lies before the end is nothing to these consumers. Answered now, they would ask again at once.
-        read.more(&rows).await;
+        read.more(slots).await;
     }
 }
 
@@ -75,7 +76,7 @@ async fn convert(context: &Context<'_>, read: &Read<'_>, max_bytes: i32, magic: 
             local.range.len = local.range.len.min(left);
         }
 
-        match one(context, read, partition, local, &read.wanted[place], magic).await {
+        match one(context, read, partition, local, &row.wanted, magic).await {
             Ok(chunk) => {
                 left = left.saturating_sub(chunk.len());
                 nothing_yet &= chunk.is_empty();
@@ -94,16 +95,16 @@ async fn one(
     wanted: &Wanted,
     magic: Magic,
 ) -> Result<Chunk, ConvertError> {
-    let spec = read.spec(wanted, context.node.now());
+    let spec = read.spec(wanted.position, context.node.now());
     let converted = context.node.fetch_conversions.convert(partition, local, spec, magic).await;
     let message_set = converted.inspect_err(|error| {
         tracing::debug!(
             target: "kafka.server.KafkaApis",
-            "{} is not converted from offset {} on: {error}", partition.topic_partition, wanted.fetch_offset
+            "{} is not converted from offset {} on: {error}", partition.topic_partition, wanted.position.fetch_offset
         );
     })?;
-    let is_limited = context.version < MAX_BYTES;
-    Ok(Chunk::Bytes(if is_limited { first_messages(message_set, wanted.max_bytes as usize) } else { message_set }))
+    let (is_limited, max_bytes) = (context.version < MAX_BYTES, wanted.position.max_bytes);
+    Ok(Chunk::Bytes(if is_limited { first_messages(message_set, max_bytes as usize) } else { message_set }))
 }
 
 pub(super) fn code_of_conversion(error: &ConvertError) -> ResponseError {

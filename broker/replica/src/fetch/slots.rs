@@ -1,0 +1,388 @@
+//! The partitions of one consumer, kept from one Fetch to the next, so that a Fetch plans only those that have changed.
+//!
+//! A slot is *quiet* if its last plan found the consumer at the end. It becomes *due* again when the consumer asks for another
+//! offset or the partition reports a change. All slots become due with new metadata, which includes ACLs, and every few seconds.
+//! No IO, and time is an argument.
+
+use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use milena_protocol::fetch_request::FetchPartition;
+use milena_protocol::principal::Principal;
+use milena_protocol::types::NO_LEADER_EPOCH;
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use uuid::Uuid;
+
+use crate::replica::partition::Isolation;
+use crate::replica::waiters::FetchWaiter;
+
+/// No topic's name is longer.
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+/// The memory of a slot.
+const SLOT_BYTES: usize = 256;
+/// How often quiet slots are planned. A follower then learns that it still has readers, and a leader may name a nearer replica.
+const PLAN_ALL_EVERY_MS: u64 = 5_000;
+/// How many more slots may be unlisted than listed. Consumers leave partitions out while they process their records.
+const SPARE_SLOTS: usize = 64;
+
+/// A topic as the client named it: by name below v13, by id from then on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TopicKey {
+    /// The topic's name, shared by its partitions: a client may name thousands of them behind one name of 32 KiB.
+    Name(Arc<str>),
+    /// The topic's id.
+    Id(Uuid),
+}
+
+impl Hash for TopicKey {
+    /// Of a name that no topic can have only the beginning counts, so that a partition costs no more than its own bytes.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            TopicKey::Name(name) => {
+                let start = name.as_bytes();
+                start.get(..TOPIC_NAME_BYTES_MAX).unwrap_or(start).hash(state);
+            }
+            TopicKey::Id(id) => id.hash(state),
+        }
+    }
+}
+
+/// What one partition of a fetch asks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wanted {
+    /// The topic.
+    pub topic: TopicKey,
+    /// The partition's index.
+    pub partition: i32,
+    /// Where to read.
+    pub position: Position,
+}
+
+/// Where a consumer reads in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// The client's view of the leader epoch, -1 to skip the check.
+    pub current_leader_epoch: LeaderEpoch,
+    /// First offset wanted.
+    pub fetch_offset: Offset,
+    /// Epoch of the last record the client has, -1 unknown.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// `partition_max_bytes`
+    pub max_bytes: i32,
+}
+
+/// The offsets in a row of an answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Offsets {
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The last stable offset.
+    pub last_stable: Offset,
+    /// The log start offset.
+    pub log_start: Offset,
+}
+
+impl Offsets {
+    /// The offsets whose change gets a row in a session. As in Kafka, the last stable offset is not among them.
+    fn told(self) -> (Offset, Offset) {
+        (self.high_watermark, self.log_start)
+    }
+}
+
+/// What a row of an answer has for the consumer.
+#[derive(Debug, Clone, Copy)]
+pub struct Sent {
+    /// `None` with an error.
+    pub offsets: Option<Offsets>,
+    /// Whether records go with it.
+    pub has_records: bool,
+    /// Whether an error, a diverging epoch or a preferred replica goes with it.
+    pub has_news: bool,
+}
+
+/// Who reads, and how. A plan holds only for the same viewer: any connection may go on with a session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Viewer {
+    /// The user.
+    pub principal: Principal,
+    /// The client's address.
+    pub host: IpAddr,
+    /// The replica id of the request; negative for a consumer.
+    pub replica_id: i32,
+    /// Whose records.
+    pub isolation: Isolation,
+    /// Whether followers may serve it.
+    pub reads_followers: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Its index is in `Slots::due`.
+    Due,
+    /// Its partition reports the next change.
+    Quiet(Offsets),
+    /// It has no plan, and is not listed.
+    Unplanned,
+}
+
+#[derive(Debug)]
+struct Slot {
+    wanted: Wanted,
+    /// Its place in the order of reading.
+    place: u64,
+    state: State,
+    /// What the session has last told the client; `None` after an error.
+    told: Option<(Offset, Offset)>,
+    /// Whether its last plan found the partition in the metadata.
+    is_known: bool,
+    /// The difference to `Slots::fetches` is the number of its reads that the metrics still lack.
+    counted: i64,
+}
+
+/// The partitions that a consumer reads, and the plans that still hold.
+#[derive(Debug)]
+pub struct Slots {
+    slots: Vec<Slot>,
+    indexes: HashMap<(TopicKey, i32), usize>,
+    /// The slots to plan.
+    due: Vec<usize>,
+    /// The slots of a full fetch, in its order. `None` in an incremental fetch.
+    order: Option<Vec<usize>>,
+    /// A slot is listed, which means that the fetch reads it, if its place is at least this.
+    first_place: u64,
+    next_place: u64,
+    listed: usize,
+    weight: usize,
+    /// The number of incremental fetches.
+    fetches: i64,
+    viewer: Option<Viewer>,
+    /// The metadata offset and the time at which all slots were last due.
+    planned_at: Option<(i64, Timestamp)>,
+    pub(super) waiter: Arc<FetchWaiter>,
+}
+
+impl Default for Slots {
+    fn default() -> Self {
+        Self {
+            slots: Vec::new(),
+            indexes: HashMap::new(),
+            due: Vec::new(),
+            order: Some(Vec::new()),
+            first_place: 1,
+            next_place: 1,
+            listed: 0,
+            weight: 0,
+            fetches: 0,
+            viewer: None,
+            planned_at: None,
+            waiter: FetchWaiter::new(),
+        }
+    }
+}
+
+impl Slots {
+    /// Begins a fetch that names all its partitions, and gets a row for each.
+    pub fn begin_full(&mut self) {
+        (self.first_place, self.listed) = (self.next_place, 0);
+        self.order.get_or_insert_default().clear();
+    }
+
+    /// Begins a fetch that names only changes, and gets only the rows that have changed.
+    pub fn begin_incremental(&mut self) {
+        self.order = None;
+        self.fetches += 1;
+    }
+
+    /// The fetch names partitions of a topic. One that is named twice keeps its first place, and gets its last position.
+    pub fn name(&mut self, topic: &TopicKey, partitions: &[FetchPartition]) {
+        // Consumers without a session keep their order, and only start at another partition.
+        let mut guess = self.order.as_ref().and_then(|order| order.last()).map_or(0, |last| last + 1);
+        for asked in partitions {
+            let position = Position {
+                current_leader_epoch: asked.current_leader_epoch,
+                fetch_offset: asked.fetch_offset,
+                last_fetched_epoch: asked.last_fetched_epoch.max(NO_LEADER_EPOCH),
+                max_bytes: asked.max_bytes,
+            };
+            let is_it = |slot: &Slot| slot.wanted.partition == asked.index && slot.wanted.topic == *topic;
+            let index = if self.slots.get(guess).is_some_and(is_it) {
+                guess
+            } else {
+                self.find_or_add(Wanted { topic: topic.clone(), partition: asked.index, position })
+            };
+            self.list(index, position);
+            guess = index + 1;
+        }
+    }
+
+    fn find_or_add(&mut self, wanted: Wanted) -> usize {
+        *self.indexes.entry((wanted.topic.clone(), wanted.partition)).or_insert_with(|| {
+            self.weight += 1 + if let TopicKey::Name(name) = &wanted.topic { name.len() / SLOT_BYTES } else { 0 };
+            let state = State::Unplanned;
+            self.slots.push(Slot { wanted, place: 0, state, told: None, is_known: false, counted: 0 });
+            self.slots.len() - 1
+        })
+    }
+
+    fn list(&mut self, index: usize, position: Position) {
+        let slot = &mut self.slots[index];
+        if slot.place < self.first_place {
+            slot.place = self.next_place;
+            self.next_place += 1;
+            self.listed += 1;
+            if let Some(order) = &mut self.order {
+                order.push(index);
+                slot.counted -= 1;
+            } else {
+                slot.counted = self.fetches - 1;
+            }
+        }
+        let has_moved = std::mem::replace(&mut slot.wanted.position, position) != position;
+        // A partition that returns to a session gets a row.
+        if has_moved || slot.state == State::Unplanned || slot.told.is_none() {
+            self.mark(index);
+        }
+    }
+
+    /// The partitions leave the session.
+    pub fn forget(&mut self, topic: &TopicKey, partitions: &[i32]) {
+        for partition in partitions {
+            let Some(&index) = self.indexes.get(&(topic.clone(), *partition)) else { continue };
+            let slot = &mut self.slots[index];
+            self.listed -= usize::from(slot.place >= self.first_place);
+            (slot.place, slot.told) = (0, None);
+        }
+    }
+
+    /// Says who reads from now on.
+    pub fn set_viewer(&mut self, viewer: Viewer) {
+        if self.viewer.as_ref() != Some(&viewer) {
+            (self.viewer, self.planned_at) = (Some(viewer), None);
+        }
+    }
+
+    /// The number of partitions that the fetch reads.
+    pub fn len(&self) -> usize {
+        self.listed
+    }
+
+    /// Whether the fetch reads no partition.
+    pub fn is_empty(&self) -> bool {
+        self.listed == 0
+    }
+
+    /// The memory of all slots, in units of 256 bytes.
+    pub(super) fn weight(&self) -> usize {
+        self.weight
+    }
+
+    fn mark(&mut self, index: usize) {
+        if std::mem::replace(&mut self.slots[index].state, State::Due) != State::Due {
+            self.due.push(index);
+        }
+    }
+
+    /// The slots to plan now, in the order of reading. Each of them must come back through [`Slots::planned`].
+    pub(super) fn take_due(&mut self, metadata_offset: i64, now: Timestamp) -> Vec<usize> {
+        for index in self.waiter.take_changed() {
+            self.mark(index);
+        }
+        let holds = |(offset, at): (i64, Timestamp)| offset == metadata_offset && now.abs_diff(at) < PLAN_ALL_EVERY_MS;
+        if !self.planned_at.is_some_and(holds) {
+            self.planned_at = Some((metadata_offset, now));
+            (0..self.slots.len()).for_each(|index| self.mark(index));
+        }
+
+        let (mut due, slots) = (std::mem::take(&mut self.due), &mut self.slots);
+        due.retain(|&index| {
+            let is_listed = slots[index].place >= self.first_place;
+            if !is_listed {
+                slots[index].state = State::Unplanned;
+            }
+            is_listed
+        });
+        due.sort_unstable_by_key(|&index| slots[index].place);
+        due
+    }
+
+    pub(super) fn wanted(&self, index: usize) -> &Wanted {
+        &self.slots[index].wanted
+    }
+
+    /// Whether the last plan of a slot found its partition in the metadata.
+    pub(super) fn was_known(&self, index: usize) -> bool {
+        self.slots[index].is_known
+    }
+
+    /// How many fetches have read a slot since the last call.
+    pub(super) fn take_reads(&mut self, index: usize) -> u64 {
+        (self.fetches - std::mem::replace(&mut self.slots[index].counted, self.fetches)) as u64
+    }
+
+    /// Takes the result of a plan: `at_end` has the offsets if the consumer is at the end. Returns whether the slot stays due.
+    pub(super) fn planned(&mut self, index: usize, is_known: bool, at_end: Option<Offsets>) -> bool {
+        let slot = &mut self.slots[index];
+        slot.is_known = is_known;
+        let quiet = at_end.filter(|offsets| self.order.is_some() || slot.told == Some(offsets.told()));
+        match quiet {
+            Some(offsets) => (slot.state, slot.told) = (State::Quiet(offsets), Some(offsets.told())),
+            None => self.due.push(index),
+        }
+        quiet.is_none()
+    }
+
+    /// The listed slots that are quiet, and the metadata offset of their plans.
+    pub(super) fn quiet(&self) -> (Vec<(usize, Offsets)>, Option<i64>) {
+        let quiet = self.slots.iter().enumerate().filter_map(|(index, slot)| match slot.state {
+            State::Quiet(offsets) if slot.place >= self.first_place => Some((index, offsets)),
+            _ => None,
+        });
+        (quiet.collect(), self.planned_at.map(|(metadata_offset, _)| metadata_offset))
+    }
+
+    /// Returns whether the row of a due slot goes into the answer, and remembers it as sent.
+    ///
+    /// In a session, a partition with records moves to the tail, so that a small `max.bytes` reaches all partitions in turn.
+    pub fn send(&mut self, index: usize, sent: Sent) -> bool {
+        let (slot, told) = (&mut self.slots[index], sent.offsets.map(Offsets::told));
+        let has_changed = std::mem::replace(&mut slot.told, told) != told;
+        if self.order.is_none() && sent.has_records {
+            slot.place = self.next_place;
+            self.next_place += 1;
+        }
+        self.order.is_some() || has_changed || sent.has_records || sent.has_news
+    }
+
+    /// The partitions of a full fetch in its order, topic by topic. Those that are quiet come with their offsets.
+    pub fn of_full_fetch(&self) -> impl Iterator<Item = impl ExactSizeIterator<Item = (&Wanted, Option<Offsets>)>> {
+        let order = self.order.as_deref().unwrap_or_default();
+        order.chunk_by(|one, next| self.wanted(*one).topic == self.wanted(*next).topic).map(|of_topic| {
+            of_topic.iter().map(|&index| {
+                let Slot { wanted, state, .. } = &self.slots[index];
+                (wanted, if let State::Quiet(offsets) = state { Some(*offsets) } else { None })
+            })
+        })
+    }
+
+    /// Frees the slots that are not listed, if they are many or if the weight is above `weight_max`. Call it after a fetch.
+    pub(super) fn shrink(&mut self, weight_max: usize) {
+        let unlisted = self.slots.len() - self.listed;
+        if unlisted == 0 || (unlisted <= self.listed + SPARE_SLOTS && self.weight <= weight_max) {
+            return;
+        }
+
+        let Self { mut slots, first_place, .. } = std::mem::take(self);
+        slots.retain(|slot| slot.place >= first_place);
+        slots.sort_unstable_by_key(|slot| slot.place);
+        for Slot { wanted, told, .. } in slots {
+            let (position, index) = (wanted.position, self.find_or_add(wanted));
+            self.list(index, position);
+            (self.slots[index].told, self.slots[index].counted) = (told, 0);
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;
