@@ -16,3 +16,4 @@ pub mod remote;
 pub mod replica;
 pub mod replication;
 pub mod tiering;
+pub mod wake_chain;

@@ -144,7 +144,7 @@ struct Slot {
 /// The partitions that a consumer reads, and the plans that still hold.
 #[derive(Debug)]
 pub struct Slots {
-    slots: Vec<Slot>,
+    all: Vec<Slot>,
     indexes: HashMap<(TopicKey, i32), usize>,
     /// The slots to plan.
     due: Vec<usize>,
@@ -166,7 +166,7 @@ pub struct Slots {
 impl Default for Slots {
     fn default() -> Self {
         Self {
-            slots: Vec::new(),
+            all: Vec::new(),
             indexes: HashMap::new(),
             due: Vec::new(),
             order: Some(Vec::new()),
@@ -207,7 +207,7 @@ impl Slots {
                 max_bytes: asked.max_bytes,
             };
             let is_it = |slot: &Slot| slot.wanted.partition == asked.index && slot.wanted.topic == *topic;
-            let index = if self.slots.get(guess).is_some_and(is_it) {
+            let index = if self.all.get(guess).is_some_and(is_it) {
                 guess
             } else {
                 self.find_or_add(Wanted { topic: topic.clone(), partition: asked.index, position })
@@ -221,13 +221,13 @@ impl Slots {
         *self.indexes.entry((wanted.topic.clone(), wanted.partition)).or_insert_with(|| {
             self.weight += 1 + if let TopicKey::Name(name) = &wanted.topic { name.len() / SLOT_BYTES } else { 0 };
             let state = State::Unplanned;
-            self.slots.push(Slot { wanted, place: 0, state, told: None, is_known: false, counted: 0 });
-            self.slots.len() - 1
+            self.all.push(Slot { wanted, place: 0, state, told: None, is_known: false, counted: 0 });
+            self.all.len() - 1
         })
     }
 
     fn list(&mut self, index: usize, position: Position) {
-        let slot = &mut self.slots[index];
+        let slot = &mut self.all[index];
         if slot.place < self.first_place {
             slot.place = self.next_place;
             self.next_place += 1;
@@ -250,7 +250,7 @@ impl Slots {
     pub fn forget(&mut self, topic: &TopicKey, partitions: &[i32]) {
         for partition in partitions {
             let Some(&index) = self.indexes.get(&(topic.clone(), *partition)) else { continue };
-            let slot = &mut self.slots[index];
+            let slot = &mut self.all[index];
             self.listed -= usize::from(slot.place >= self.first_place);
             (slot.place, slot.told) = (0, None);
         }
@@ -279,7 +279,7 @@ impl Slots {
     }
 
     fn mark(&mut self, index: usize) {
-        if std::mem::replace(&mut self.slots[index].state, State::Due) != State::Due {
+        if std::mem::replace(&mut self.all[index].state, State::Due) != State::Due {
             self.due.push(index);
         }
     }
@@ -292,10 +292,10 @@ impl Slots {
         let holds = |(offset, at): (i64, Timestamp)| offset == metadata_offset && now.abs_diff(at) < PLAN_ALL_EVERY_MS;
         if !self.planned_at.is_some_and(holds) {
             self.planned_at = Some((metadata_offset, now));
-            (0..self.slots.len()).for_each(|index| self.mark(index));
+            (0..self.all.len()).for_each(|index| self.mark(index));
         }
 
-        let (mut due, slots) = (std::mem::take(&mut self.due), &mut self.slots);
+        let (mut due, slots) = (std::mem::take(&mut self.due), &mut self.all);
         due.retain(|&index| {
             let is_listed = slots[index].place >= self.first_place;
             if !is_listed {
@@ -308,22 +308,22 @@ impl Slots {
     }
 
     pub(super) fn wanted(&self, index: usize) -> &Wanted {
-        &self.slots[index].wanted
+        &self.all[index].wanted
     }
 
     /// Whether the last plan of a slot found its partition in the metadata.
     pub(super) fn was_known(&self, index: usize) -> bool {
-        self.slots[index].is_known
+        self.all[index].is_known
     }
 
     /// How many fetches have read a slot since the last call.
     pub(super) fn take_reads(&mut self, index: usize) -> u64 {
-        (self.fetches - std::mem::replace(&mut self.slots[index].counted, self.fetches)) as u64
+        (self.fetches - std::mem::replace(&mut self.all[index].counted, self.fetches)) as u64
     }
 
     /// Takes the result of a plan: `at_end` has the offsets if the consumer is at the end. Returns whether the slot stays due.
     pub(super) fn planned(&mut self, index: usize, is_known: bool, at_end: Option<Offsets>) -> bool {
-        let slot = &mut self.slots[index];
+        let slot = &mut self.all[index];
         slot.is_known = is_known;
         let quiet = at_end.filter(|offsets| self.order.is_some() || slot.told == Some(offsets.told()));
         match quiet {
@@ -335,7 +335,7 @@ impl Slots {
 
     /// The listed slots that are quiet, and the metadata offset of their plans.
     pub(super) fn quiet(&self) -> (Vec<(usize, Offsets)>, Option<i64>) {
-        let quiet = self.slots.iter().enumerate().filter_map(|(index, slot)| match slot.state {
+        let quiet = self.all.iter().enumerate().filter_map(|(index, slot)| match slot.state {
             State::Quiet(offsets) if slot.place >= self.first_place => Some((index, offsets)),
             _ => None,
         });
@@ -346,7 +346,7 @@ impl Slots {
     ///
     /// In a session, a partition with records moves to the tail, so that a small `max.bytes` reaches all partitions in turn.
     pub fn send(&mut self, index: usize, sent: Sent) -> bool {
-        let (slot, told) = (&mut self.slots[index], sent.offsets.map(Offsets::told));
+        let (slot, told) = (&mut self.all[index], sent.offsets.map(Offsets::told));
         let has_changed = std::mem::replace(&mut slot.told, told) != told;
         if self.order.is_none() && sent.has_records {
             slot.place = self.next_place;
@@ -360,7 +360,7 @@ impl Slots {
         let order = self.order.as_deref().unwrap_or_default();
         order.chunk_by(|one, next| self.wanted(*one).topic == self.wanted(*next).topic).map(|of_topic| {
             of_topic.iter().map(|&index| {
-                let Slot { wanted, state, .. } = &self.slots[index];
+                let Slot { wanted, state, .. } = &self.all[index];
                 (wanted, if let State::Quiet(offsets) = state { Some(*offsets) } else { None })
             })
         })
@@ -368,18 +368,18 @@ impl Slots {
 
     /// Frees the slots that are not listed, if they are many or if the weight is above `weight_max`. Call it after a fetch.
     pub(super) fn shrink(&mut self, weight_max: usize) {
-        let unlisted = self.slots.len() - self.listed;
+        let unlisted = self.all.len() - self.listed;
         if unlisted == 0 || (unlisted <= self.listed + SPARE_SLOTS && self.weight <= weight_max) {
             return;
         }
 
-        let Self { mut slots, first_place, .. } = std::mem::take(self);
+        let Self { all: mut slots, first_place, .. } = std::mem::take(self);
         slots.retain(|slot| slot.place >= first_place);
         slots.sort_unstable_by_key(|slot| slot.place);
         for Slot { wanted, told, .. } in slots {
             let (position, index) = (wanted.position, self.find_or_add(wanted));
             self.list(index, position);
-            (self.slots[index].told, self.slots[index].counted) = (told, 0);
+            (self.all[index].told, self.all[index].counted) = (told, 0);
         }
     }
 }

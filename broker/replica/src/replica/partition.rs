@@ -43,6 +43,7 @@ use super::host::Host;
 use super::waiters::FetchWaiters;
 use super::waiting_followers::WaitingFollowers;
 use crate::metrics::traffic::{Counted, Meters};
+use crate::wake_chain;
 
 pub use following::LeadersAnswer;
 use metadata::Pending;
@@ -503,7 +504,7 @@ impl Partition {
             if let Some(high_watermark) = effects.high_watermark {
                 log.on_high_watermark(high_watermark);
             }
-            self.publish(&core);
+            wake_chain::gather(|| self.publish(&core));
             Ok(effects)
         });
         let effects = match decided {

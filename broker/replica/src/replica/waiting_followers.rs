@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::followed::{Key, key_of};
 use super::partition::Partition;
+use crate::wake_chain;
 
 /// The epoch of a session that has ended. No request of a session has it.
 const ENDED: i32 = -1;
@@ -213,7 +214,7 @@ impl WaitingFollowers {
 
     /// The log has grown: it is ready for those who have less.
     pub fn on_log_end(&self, partition: &Partition, log_end_offset: Offset) {
-        self.wake(partition, |from| from < log_end_offset);
+        wake_chain::gather(|| self.wake(partition, |from| from < log_end_offset));
     }
 
     /// Something that every follower must hear of: another leader, another log start, the end.

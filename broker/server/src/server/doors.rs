@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use milena_metrics::activity::RefusalKind;
 use milena_net::listener::{addresses_of, is_out_of_descriptors};
 use milena_net::{Accepted, Activity, Ended, Memory};
 use milena_protocol::principal::Principal;
+use milena_replica::wake_chain;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -176,7 +178,7 @@ impl Doors {
                         {
                             return;
                         }
-                        connection::run(node, info, accepted, stop).await;
+                        wake_chain::link(pin!(connection::run(node, info, accepted, stop))).await;
                     });
                 }
                 Err(AddressFull { max }) => {
