@@ -1,7 +1,7 @@
-//! The answer to Fetch (key 1), versions 0 to 18, written so that records are never copied.
+//! The answer to Fetch (key 1), versions 0 to 18, written so that large records are never copied.
 //!
 //! The result is a list of [`Chunk`]s: runs of header bytes, and between them each partition's records as the reader
-//! of the log gave them, mostly ranges of files that the kernel sends by itself.
+//! of the log gave them, mostly ranges of files that the kernel sends by itself. A small answer in memory is one chunk.
 //!
 //! v1 throttle time; v4 last stable offset and aborted transactions; v5 log start offset; v7 sessions (KIP-227);
 //! v11 preferred read replica (KIP-392); v12 flexible, diverging epoch, current leader, snapshot id as tagged fields;
@@ -28,6 +28,8 @@ const FIRST_WITH_TOPIC_IDS: i16 = 13;
 const TOPIC_BYTES: usize = 24;
 const PARTITION_BYTES: usize = 72;
 const ABORTED_TRANSACTION_BYTES: usize = 17;
+/// An answer with at most so many bytes of records in memory copies them.
+const COPIED_BYTES_MAX: usize = 16 * 1024;
 
 /// The tag of [`PartitionResponse::cleaned_everywhere`]; Kafka has no such field.
 pub const CLEANED_EVERYWHERE: u32 = 0x4D4F;
@@ -169,7 +171,7 @@ pub struct NodeEndpoint {
 impl FetchResponse {
     /// The body of this answer in `version`.
     pub fn encode(self, version: i16) -> Vec<Chunk> {
-        let mut encoder = Encoder::new(version, self.room());
+        let mut encoder = Encoder::new(version, &self);
         encoder.body(self);
         encoder.finish()
     }
@@ -178,7 +180,7 @@ impl FetchResponse {
     ///
     /// A frame's length is an `i32`; `fetch.max.bytes` keeps answers far below that.
     pub fn encode_frame(self, version: i16, correlation_id: i32) -> Vec<Chunk> {
-        let mut encoder = Encoder::new(version, self.room() + frame::LENGTH_BYTES + 5);
+        let mut encoder = Encoder::new(version, &self);
         encoder.head.put_i32(0);
         let header_version = api::response_header_version(FETCH, version);
         frame::put_response_header(&mut encoder.head, header_version, correlation_id);
@@ -190,7 +192,13 @@ impl FetchResponse {
         encoder.finish()
     }
 
-    /// Room for everything but the records, rather too much than too little.
+    /// The bytes of the records that are in memory.
+    fn bytes_in_memory(&self) -> usize {
+        let chunks = self.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|row| &row.records);
+        chunks.filter(|chunk| matches!(chunk, Chunk::Bytes(_))).map(Chunk::len).sum()
+    }
+
+    /// Room for the frame without the records, rather too much than too little.
     fn room(&self) -> usize {
         let topics: usize = self
             .responses
@@ -204,21 +212,25 @@ impl FetchResponse {
                     + aborted * ABORTED_TRANSACTION_BYTES
             })
             .sum();
-        32 + topics + self.node_endpoints.iter().map(node_endpoint_bytes).sum::<usize>()
+        48 + topics + self.node_endpoints.iter().map(node_endpoint_bytes).sum::<usize>()
     }
 }
 
-/// Everything but the records is written into one buffer; where records belong is remembered and cut later.
+/// Everything but large records is written into one buffer; where those belong is remembered and cut later.
 struct Encoder {
     version: i16,
     head: Vec<u8>,
-    records: Vec<(usize, Vec<Chunk>)>,
+    copies_records: bool,
+    records: Vec<(usize, Chunk)>,
+    /// Those of `records`.
     record_bytes: usize,
 }
 
 impl Encoder {
-    fn new(version: i16, room: usize) -> Encoder {
-        Encoder { version, head: Vec::with_capacity(room), records: Vec::new(), record_bytes: 0 }
+    fn new(version: i16, response: &FetchResponse) -> Encoder {
+        let copied = Some(response.bytes_in_memory()).filter(|bytes| *bytes <= COPIED_BYTES_MAX);
+        let head = Vec::with_capacity(response.room() + copied.unwrap_or(0));
+        Encoder { version, head, copies_records: copied.is_some(), records: Vec::new(), record_bytes: 0 }
     }
 
     fn is_flexible(&self) -> bool {
@@ -298,17 +310,21 @@ impl Encoder {
         }
     }
 
-    fn records(&mut self, mut chunks: Vec<Chunk>) {
-        chunks.retain(|chunk| !chunk.is_empty());
+    fn records(&mut self, chunks: Vec<Chunk>) {
         let bytes: usize = chunks.iter().map(Chunk::len).sum();
         if self.is_flexible() {
             put_uvarint(&mut self.head, bytes as u32 + 1);
         } else {
             self.head.put_i32(bytes as i32);
         }
-        if bytes > 0 {
-            self.record_bytes += bytes;
-            self.records.push((self.head.len(), chunks));
+        for chunk in chunks.into_iter().filter(|chunk| !chunk.is_empty()) {
+            match chunk {
+                Chunk::Bytes(bytes) if self.copies_records => self.head.put_slice(&bytes),
+                chunk => {
+                    self.record_bytes += chunk.len();
+                    self.records.push((self.head.len(), chunk));
+                }
+            }
         }
     }
 
@@ -347,9 +363,9 @@ impl Encoder {
         let mut chunks = Vec::with_capacity(2 * self.records.len() + 1);
         let (mut head, mut cut) = (Bytes::from(self.head), 0);
         for (position, records) in self.records {
-            chunks.push(Chunk::Bytes(head.split_to(position - cut)));
+            chunks.extend((position > cut).then(|| Chunk::Bytes(head.split_to(position - cut))));
             cut = position;
-            chunks.extend(records);
+            chunks.push(records);
         }
         if !head.is_empty() {
             chunks.push(Chunk::Bytes(head));

@@ -61,10 +61,14 @@ impl Sender {
     }
 
     /// Writes the chunks in order. Not cancel-safe: a dropped call leaves half an answer on the wire.
-    pub async fn send(&mut self, chunks: Vec<Chunk>) -> io::Result<()> {
+    pub async fn send(&mut self, mut chunks: Vec<Chunk>) -> io::Result<()> {
         if let Some(tls) = self.tls.clone() {
             return self.send_encrypted(&tls, chunks.into()).await;
         }
+        if let [Chunk::Bytes(only)] = &mut chunks[..] {
+            return self.write_all(std::slice::from_mut(only), false).await;
+        }
+
         let mut gathered: Vec<Bytes> = Vec::with_capacity(chunks.len().min(MAX_SLICES));
         for chunk in chunks {
             match chunk {
@@ -72,11 +76,13 @@ impl Sender {
                 Chunk::File(range) if range.len < COPY_BELOW_BYTES => gathered.push(read(&range, 0, range.len)?),
                 Chunk::File(range) => {
                     self.write_all(&mut gathered, true).await?;
+                    gathered.clear();
                     self.send_file(&range).await?;
                 }
             }
             if gathered.len() == MAX_SLICES {
                 self.write_all(&mut gathered, true).await?;
+                gathered.clear();
             }
         }
         self.write_all(&mut gathered, false).await
@@ -96,12 +102,12 @@ impl Sender {
     }
 
     /// `more`: a file range follows at once, so let the kernel fill its packet.
-    async fn write_all(&mut self, gathered: &mut Vec<Bytes>, more: bool) -> io::Result<()> {
+    async fn write_all(&mut self, gathered: &mut [Bytes], more: bool) -> io::Result<()> {
         let socket = match &mut self.socket {
             Writing::Machine(socket) => socket,
             Writing::Simulated(socket) => {
-                for bytes in gathered.drain(..) {
-                    socket.write_all(&bytes).await?;
+                for bytes in &*gathered {
+                    socket.write_all(bytes).await?;
                     self.activity.note(bytes.len());
                 }
                 return Ok(());
@@ -130,7 +136,6 @@ impl Sender {
                 first += 1;
             }
         }
-        gathered.clear();
         Ok(())
     }
 
@@ -166,7 +171,7 @@ impl Sender {
     async fn copy_file(&mut self, range: &FileRange, mut done: usize) -> io::Result<()> {
         while done < range.len {
             let step = (range.len - done).min(COPY_STEP_BYTES);
-            self.write_all(&mut vec![read(range, done, step)?], done + step < range.len).await?;
+            self.write_all(&mut [read(range, done, step)?], done + step < range.len).await?;
             done += step;
         }
         Ok(())

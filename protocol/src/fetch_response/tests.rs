@@ -125,6 +125,19 @@ fn as_theirs(response: &FetchResponse, version: i16) -> TheirResponse {
     expected
 }
 
+#[test]
+fn a_small_answer_is_one_chunk_and_large_records_are_not_copied() {
+    for (bytes, chunks) in [(COPIED_BYTES_MAX, 1), (COPIED_BYTES_MAX + 1, 3)] {
+        let row =
+            PartitionResponse { records: vec![Bytes::from(vec![7; bytes]).into()], ..PartitionResponse::new(0, 0) };
+        let topic = TopicResponse { topic: Arc::default(), topic_id: Uuid::nil(), partitions: vec![row] };
+        let frame = FetchResponse { responses: vec![topic], ..FetchResponse::default() }.encode_frame(18, 1);
+        assert_eq!(frame.len(), chunks);
+        let frame = concatenated(&frame);
+        assert_eq!(frame[..4], (frame.len() as i32 - 4).to_be_bytes());
+    }
+}
+
 fn concatenated(chunks: &[Chunk]) -> Vec<u8> {
     let mut all = Vec::new();
     for chunk in chunks {

@@ -147,7 +147,11 @@ impl Answers {
                     outcome
                 }
                 Reply::Chunks(more, outcome) => {
-                    chunks.extend(more);
+                    if before == 0 {
+                        chunks = more;
+                    } else {
+                        chunks.extend(more);
+                    }
                     outcome
                 }
                 Reply::Nothing => Outcome::default(),
