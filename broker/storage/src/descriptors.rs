@@ -10,12 +10,13 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
+use crate::log_file::LogFile;
 
 /// Bounds the open files and the cached index files of all logs of a process.
 #[derive(Debug)]
 pub struct Descriptors {
-    files: Pool<Arc<dyn DiskFile>>,
+    files: Pool<Arc<LogFile>>,
     indexes: Pool<Arc<[u8]>>,
 }
 
@@ -30,7 +31,7 @@ impl Descriptors {
         self.files.held.lock().weight
     }
 
-    pub(crate) fn files(&self) -> &Pool<Arc<dyn DiskFile>> {
+    pub(crate) fn files(&self) -> &Pool<Arc<LogFile>> {
         &self.files
     }
 

@@ -18,7 +18,8 @@ use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
 
 pub use os::OsDisk;
-pub use resident::{is_resident, read_resident};
+pub(crate) use resident::PageCache;
+pub use resident::read_resident;
 pub use sim::{Crash, Fault, SimDisk};
 
 /// Largest read or write in the background. A kernel without preemption gives the processor to nobody else until the

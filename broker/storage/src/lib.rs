@@ -16,6 +16,7 @@ pub mod leader_epochs;
 mod log;
 mod log_config;
 pub mod log_dir;
+mod log_file;
 pub mod offset_index;
 mod open_log;
 mod partition_dir;

@@ -10,7 +10,7 @@ mod indexes;
 mod recent;
 mod stage;
 mod times;
-mod verified;
+mod warmth;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,16 +24,17 @@ use crate::descriptors::{BoundedDisk, Slot};
 use crate::disk::{Disk, DiskFile, Open};
 use crate::error::{DiskError, ReadError};
 use crate::log_config::LogConfig;
+use crate::log_file::{LogFile, Verified};
 use crate::offset_index::{self, OffsetIndexEntry};
 use crate::removal::{self, Reason};
 use crate::scan::{HeaderScan, ScanError, headers};
 use crate::time_index::{self, TimeIndexEntry};
 use crate::transaction_index;
 
+pub(crate) use recent::Written;
 use recent::{Recent, RecentBatch};
 pub(crate) use stage::Stage;
 use times::{NO_TIMES, Times};
-use verified::Verified;
 
 pub(crate) const LOG: &str = ".log";
 pub(crate) const INDEX: &str = ".index";
@@ -96,13 +97,15 @@ impl Place {
 pub(crate) struct Segment {
     base_offset: Offset,
     place: Arc<Place>,
-    log: Arc<Slot<Arc<dyn DiskFile>>>,
+    log: Arc<Slot<Arc<LogFile>>>,
     offset_index: Arc<Slot<Arc<[u8]>>>,
     time_index: Arc<Slot<Arc<[u8]>>>,
     transaction_index: Arc<Slot<Arc<[u8]>>>,
     /// Held while the files get other names, and while one of them is opened by its name.
     stage: RwLock<Stage>,
     state: Mutex<State>,
+    /// Locked after `state`.
+    verified: Arc<Mutex<Verified>>,
 }
 
 #[derive(Debug, Default)]
@@ -124,7 +127,7 @@ struct State {
     transaction_index_version: u64,
     transaction_index_synced: u64,
     recent: Recent,
-    verified: Verified,
+    written: Option<Written>,
 }
 
 /// A batch in a segment.
@@ -163,6 +166,7 @@ impl Segment {
             transaction_index: Arc::default(),
             stage: RwLock::new(Stage::Live),
             state: Mutex::new(state),
+            verified: Arc::default(),
         }
     }
 
@@ -199,9 +203,15 @@ impl Segment {
 
     /// The .log, opened if it is not.
     pub(crate) fn log_file(&self) -> Result<Arc<dyn DiskFile>, DiskError> {
+        let file: Arc<LogFile> = self.open_log()?;
+        Ok(file)
+    }
+
+    /// The same with its own type.
+    pub(crate) fn open_log(&self) -> Result<Arc<LogFile>, DiskError> {
         self.place.bounded.descriptors.files().get(&self.log, || {
             let (path, file) = self.reach(LOG, |path| self.place.disk().open(path, Open::Write));
-            file.map(|file| (file, 1)).map_err(DiskError::new("open", &path))
+            file.map(|file| (Arc::new(LogFile::new(file, &self.verified)), 1)).map_err(DiskError::new("open", &path))
         })
     }
 
@@ -211,7 +221,8 @@ impl Segment {
     }
 
     /// Write `bytes`, whole batches that continue the segment, with one call, and note them in the indexes.
-    pub(crate) fn append(&self, bytes: &[u8], index_interval_bytes: i32) -> Result<(), DiskError> {
+    pub(crate) fn append(&self, bytes: &[u8], index_interval_bytes: i32, now: Timestamp) -> Result<(), DiskError> {
+        self.note_append(now)?;
         self.append_in_pieces(bytes, bytes.len().max(1), index_interval_bytes)
     }
 
@@ -235,8 +246,7 @@ impl Segment {
         for header in headers(bytes) {
             state.note(self.base_offset, &header, index_interval_bytes);
         }
-        let end = state.size;
-        state.verified.add(position, end);
+        self.verified.lock().add(position, state.size);
         Ok(())
     }
 
@@ -343,24 +353,12 @@ impl Segment {
             state.pending_times = recovered.time_entries;
         }
         state.recent.forget();
-        // Recovery has read every byte of it.
-        state.verified = Verified::default();
-        state.verified.add(0, recovered.valid_bytes);
         drop(state);
+        // Recovery has read every byte of it.
+        self.forget_verified(0);
+        self.mark_verified(0, recovered.valid_bytes);
         self.offset_index.clear();
         self.time_index.clear();
-    }
-
-    /// Whether this process wrote these bytes of the .log, or verified their checksums.
-    pub(crate) fn is_verified(&self, from: u64, to: u64) -> bool {
-        self.state.lock().verified.covers(from, to)
-    }
-
-    /// The checksums of all batches in this range of the .log are right.
-    pub(crate) fn mark_verified(&self, from: u64, to: u64) {
-        let mut state = self.state.lock();
-        let end = to.min(state.size);
-        state.verified.add(from, end);
     }
 
     pub(crate) fn set_transaction_index(&self, exists: bool) {
@@ -407,7 +405,7 @@ impl Segment {
         state.offset_entries_written = offset_entries;
         state.time_entries_written = time_entries;
         state.recent.forget();
-        state.verified.truncate(found.position);
+        self.forget_verified(found.position);
         drop(state);
         self.offset_index.clear();
         self.time_index.clear();

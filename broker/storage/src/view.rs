@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use bytes::Bytes;
-use milena_protocol::file_range::{FileRange, FileSource};
+use milena_protocol::file_range::FileRange;
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::RwLock;
@@ -402,9 +402,9 @@ impl View {
                 let first_batch_bytes = first_batch_bytes.min(available);
                 return Ok(ReadPlan { range: None, check: None, first_batch_bytes });
             }
-            let source: Arc<dyn FileSource> = segment.log_file()?;
+            let source = segment.open_log()?;
             let (from, to) = (first.position, first.position + len as u64);
-            let check = RangeCheck::new(segment, from, to, start, self.end_of(index));
+            let check = RangeCheck::new(segment, &source, from, to, start, self.end_of(index));
             let range = FileRange { source, position: first.position, len };
             return Ok(ReadPlan { range: Some(range), check: Some(check), first_batch_bytes });
         }

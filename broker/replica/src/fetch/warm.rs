@@ -1,9 +1,9 @@
 //! Cold reads: bytes that would come from the device are read on another thread and their checksums are verified
 //! before the connection's thread sends them from the page cache.
 //!
-//! A small range is read at once in the same system call that asks whether it is there; a large one is left to
-//! `sendfile`. What was appended a moment ago is in the page cache and is not asked about. Bytes that were there before
-//! this process are checked once, wherever they are. A source without a descriptor has no page cache and is read and checked each time.
+//! A range is warm if it was appended a moment ago, or if it is verified and in the page cache (`storage/src/log_file.rs`).
+//! A small warm range is read at once; a large one is left to `sendfile`. A source without a descriptor has no page cache
+//! and is read and checked each time.
 //!
 //! Without this a `sendfile` of a cold range would stall every connection on that thread (KAFKA-7504).
 
@@ -25,8 +25,6 @@ use crate::replica::partition::{Partition, PartitionError};
 const READ_BELOW_BYTES: usize = 8 * 1024;
 /// Bytes read at once; a batch larger than this is read whole.
 const STEP_BYTES: usize = 1024 * 1024;
-/// Distance between the pages that are asked whether they are in the page cache: the kernel's usual read-ahead.
-const PROBE_STEP_BYTES: usize = 128 * 1024;
 /// Where a batch says its magic, and a message too.
 const MAGIC_OFFSET: usize = 16;
 /// Length of the part of a batch that tells its size and what it is.
@@ -60,47 +58,45 @@ impl ColdReadError {
     }
 }
 
-/// Makes a range into something that can be sent without waiting for the device. `just_written`: it ends at the log's
-/// end and was appended moments ago. What this process has neither written nor verified is checked even if it is in the page cache.
+/// Makes a range into something that can be sent without waiting for the device.
 pub(super) async fn ready(range: FileRange, just_written: bool, check: RangeCheck) -> Result<Chunk, ColdReadError> {
-    if check.is_verified()
-        && let Some(descriptor) = range.source.descriptor()
-    {
-        if range.len < READ_BELOW_BYTES {
-            let mut buffer = BytesMut::zeroed(range.len);
-            if disk::read_resident(descriptor, &mut buffer, range.position) == range.len {
-                return Ok(Chunk::Bytes(buffer.freeze()));
-            }
-        } else if just_written || probes(&range).all(|position| disk::is_resident(descriptor, position)) {
-            return Ok(Chunk::File(range));
-        }
+    if let Some(chunk) = at_once(&range, just_written, &check) {
+        return Ok(chunk);
     }
     let path = check.path();
-    let checked = crate::env::spawn_blocking(move || {
-        let mut reading = Reading { range: &range, check, buffer: BUFFER.take(), filled: 0 };
-        let verified = reading.read_and_check()?;
-        reading.check_end(verified)?;
-        reading.check.verified_up_to(verified);
-        if reading.buffer.len() <= 2 * STEP_BYTES {
-            BUFFER.set(reading.buffer);
-        }
-
-        // The batch that the range ends in is left to the next fetch, which would read and check it again.
-        let whole = (verified - range.position) as usize;
-        Ok(FileRange { len: if whole > 0 { whole } else { range.len }, ..range })
-    });
-    match checked.await {
+    match crate::env::spawn_blocking(move || verified(range.len, check)).await {
         Ok(result) => result.map(Chunk::File),
         Err(_) => Err(DiskError::new("read", &path)(io::Error::other("the reading thread ended")).into()),
     }
 }
 
-/// Where a range is asked whether it is in the page cache: a page of each step, and the last one. A page cache is filled
-/// and emptied in larger pieces than a page.
-fn probes(range: &FileRange) -> impl Iterator<Item = u64> {
-    let end = range.position + range.len as u64;
-    // The last byte first: what is not there is missed at the end most often.
-    std::iter::once(end.saturating_sub(1)).chain((range.position..end).step_by(PROBE_STEP_BYTES))
+/// The range as it is sent, if it needs no check. `just_written`: it ends at the log's end and was appended moments ago.
+fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<Chunk> {
+    let descriptor = range.source.descriptor()?;
+    if !just_written && !check.is_warm(range.len) {
+        return None;
+    }
+    if range.len >= READ_BELOW_BYTES {
+        return Some(Chunk::File(check.warm_range(range.len)));
+    }
+    let mut buffer = BytesMut::zeroed(range.len);
+    (disk::read_resident(descriptor, &mut buffer, range.position) == range.len).then(|| Chunk::Bytes(buffer.freeze()))
+}
+
+/// Reads and verifies the first `len` planned bytes, and returns those to send. Blocks.
+fn verified(len: usize, check: RangeCheck) -> Result<FileRange, ColdReadError> {
+    let range = check.cold_range(len);
+    let mut reading = Reading { range: &range, check, buffer: BUFFER.take(), filled: 0 };
+    let end = reading.read_and_check()?;
+    reading.check_end(end)?;
+    reading.check.verified_up_to(end);
+    if reading.buffer.len() <= 2 * STEP_BYTES {
+        BUFFER.set(reading.buffer);
+    }
+
+    // The batch that the range ends in is left to the next fetch, which would read and check it again.
+    let whole = (end - range.position) as usize;
+    Ok(FileRange { len: if whole > 0 { whole } else { len }, ..range })
 }
 
 /// A cold range as it is read.
@@ -221,17 +217,42 @@ fn batch_size(bytes: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt as _;
     use std::path::PathBuf;
     use std::sync::Arc;
-    use std::task::Poll;
 
     use milena_protocol::legacy::{Magic, MessageSetBuilder};
     use milena_protocol::record_batch::set_base_offset;
     use milena_protocol::records::BatchBuilder;
     use milena_protocol::types::{Offset, TopicPartition};
     use milena_storage::{Descriptors, Disk, Log, LogConfig, OpenLog, OsDisk, SimDisk};
+    use rustix::fs::{Advice, fadvise, fstatfs};
 
     use super::*;
+
+    const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+
+    fn batch(offset: Offset, value_bytes: usize) -> BytesMut {
+        let value = vec![7; value_bytes];
+        let mut batch = BatchBuilder::new().leader_epoch(0).append(0, None, Some(&value[..]), []).build().unwrap();
+        set_base_offset(&mut batch, offset);
+        batch
+    }
+
+    fn plan(log: &Log, start: Offset, max_bytes: usize) -> (FileRange, RangeCheck) {
+        let plan = log.reader().read(start, max_bytes, Offset::MAX, true).unwrap();
+        (plan.range.unwrap(), plan.check.unwrap())
+    }
+
+    fn is_warm(log: &Log, start: Offset) -> bool {
+        let (range, check) = plan(log, start, 1);
+        at_once(&range, false, &check).is_some()
+    }
+
+    fn is_served(log: &Log, start: Offset, max_bytes: usize) -> bool {
+        let (range, check) = plan(log, start, max_bytes);
+        at_once(&range, false, &check).is_some() || verified(range.len, check).is_ok()
+    }
 
     fn open(disk: &SimDisk) -> Log {
         open_on(Arc::new(disk.clone()), PathBuf::from("/data/topic-0"))
@@ -257,22 +278,64 @@ mod tests {
     }
 
     /// tmpfs refuses to say what is in memory in the way that disks do: each small fetch went to another thread.
-    #[tokio::test]
-    async fn a_small_fetch_from_tmpfs_needs_no_other_thread() {
+    #[test]
+    fn a_small_fetch_from_tmpfs_needs_no_other_thread() {
         let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
-        let batch = BatchBuilder::new().leader_epoch(0).append(0, None, Some(b"value"), []).build().unwrap();
-        log.append_as_follower(&batch, 0).unwrap();
-        let plan = log.reader().read(0, 1 << 20, Offset::MAX, true).unwrap();
-        let mut ready = std::pin::pin!(ready(plan.range.unwrap(), false, plan.check.unwrap()));
-        let first_poll = std::future::poll_fn(|context| Poll::Ready(ready.as_mut().poll(context))).await;
-        assert!(matches!(first_poll, Poll::Ready(Ok(Chunk::Bytes(bytes))) if bytes == batch[..]));
+        log.append_as_follower(&batch(0, 5), 0).unwrap();
+        let (range, check) = plan(&log, 0, 1 << 20);
+        assert!(matches!(at_once(&range, false, &check), Some(Chunk::Bytes(bytes)) if bytes == batch(0, 5)));
+    }
+
+    /// Read-ahead brought back bytes that this process had written, and they were sent unchecked.
+    #[test]
+    fn bytes_that_return_from_the_device_are_verified_again() {
+        let size = batch(0, 10_000).len();
+        // Each of these makes the kernel read: a cold read, a seek, and an append to the last page.
+        let causes: [fn(&mut Log); 3] = [
+            |log| assert!(is_served(log, 50, 1)),
+            |log| drop(plan(log, 1, 1)),
+            |log| _ = log.append_as_follower(&batch(100, 5), 60_000).unwrap(),
+        ];
+        for cause in causes {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("topic-0/00000000000000000000.log");
+            let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
+            for offset in 0..100 {
+                log.append_as_follower(&batch(offset, 10_000), 0).unwrap();
+            }
+            let file = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
+            if fstatfs(&file).unwrap().f_type == TMPFS {
+                return;
+            }
+            assert!(is_warm(&log, 1) && is_warm(&log, 99));
+
+            file.write_all_at(&[0], (100 * size - 5) as u64).unwrap();
+            file.sync_data().unwrap();
+            fadvise(&file, 0, None, Advice::DontNeed).unwrap();
+            cause(&mut log);
+            // Stands for a read-ahead that reaches the end of the file.
+            std::fs::read(&path).unwrap();
+            assert!(!is_served(&log, 99, 1));
+            assert!(is_served(&log, 98, 1) && is_warm(&log, 98));
+        }
+    }
+
+    /// One append made all records of a small log count as just written, however old they were.
+    #[test]
+    fn only_new_bytes_count_as_just_written() {
+        let mut log = open(&SimDisk::new(1));
+        for (offset, now) in [(0, 0), (1, 60_000), (2, 61_000)] {
+            log.append_as_follower(&batch(offset, 5), now).unwrap();
+        }
+        let at = |now| [0, 1, 2].map(|start| plan(&log, start, 1 << 20).1.is_just_written(now));
+        assert_eq!((at(61_000), at(70_000)), ([false, true, true], [false; 3]));
     }
 
     /// A fetch's size is the consumer's choice. One that ended between the size of a batch and its magic was taken for
     /// damage, and the partition went offline.
-    #[tokio::test]
-    async fn a_range_may_end_anywhere_in_a_batch() {
+    #[test]
+    fn a_range_may_end_anywhere_in_a_batch() {
         let disk = SimDisk::new(1);
         let mut log = open(&disk);
         for magic in [Magic::V0, Magic::V1] {
@@ -283,41 +346,27 @@ mod tests {
             log.append_as_follower(&messages.build().unwrap(), 0).unwrap();
         }
         for _ in 0..3 {
-            let mut batch = BatchBuilder::new().leader_epoch(0).append(0, None, Some(b"value"), []).build().unwrap();
-            set_base_offset(&mut batch, log.log_end_offset());
-            log.append_as_follower(&batch, 0).unwrap();
+            log.append_as_follower(&batch(log.log_end_offset(), 5), 0).unwrap();
         }
         log.close(0).unwrap();
         for max_bytes in 0..400 {
-            // Opened anew: nothing of it is known to be sound.
-            let plan = open(&disk).reader().read(0, max_bytes, Offset::MAX, true).unwrap();
-            let (range, check) = (plan.range.unwrap(), plan.check.unwrap());
-            assert!(!check.is_verified());
-            let (len, check_again) = (range.len, check.clone());
-            let Ok(Chunk::File(sent)) = ready(range, false, check).await else { panic!("{len} bytes are refused") };
-            let mut whole = Reading { range: &sent, check: check_again, buffer: Vec::new(), filled: 0 };
-            assert_eq!(whole.read_and_check().unwrap(), sent.len as u64, "only whole batches of {len} bytes are sent");
+            let (range, check) = plan(&open(&disk), 0, max_bytes);
+            let sent = verified(range.len, check.clone()).unwrap();
+            let mut whole = Reading { range: &sent, check, buffer: Vec::new(), filled: 0 };
+            assert_eq!(whole.read_and_check().unwrap(), sent.len as u64, "only whole batches of {max_bytes} bytes");
         }
     }
 
     /// A follower had copied the gaps of a topic that was no longer compacted. After a restart it called them damage.
-    #[tokio::test]
-    async fn a_gap_is_served_and_a_changed_offset_is_not() {
-        let batch = |offset| {
-            let mut batch = BatchBuilder::new().leader_epoch(0).append(0, None, Some(b"value"), []).build().unwrap();
-            set_base_offset(&mut batch, offset);
-            batch
-        };
+    #[test]
+    fn a_gap_is_served_and_a_changed_offset_is_not() {
+        let batch = |offset| batch(offset, 5);
         let (disk, size) = (SimDisk::new(1), batch(0).len());
         let mut log = open(&disk);
         log.append_as_follower(&[3, 4, 9, 10, 20].map(batch).concat(), 0).unwrap();
         log.close(0).unwrap();
-        let is_served = async |log: &Log, start, batches| {
-            let plan = log.reader().read(start, batches * size, Offset::MAX, true).unwrap();
-            ready(plan.range.unwrap(), false, plan.check.unwrap()).await.is_ok()
-        };
         for (start, batches) in [(0, 1), (0, 3), (0, 5), (5, 1), (11, 1)] {
-            assert!(is_served(&open(&disk), start, batches).await, "{batches} from {start}");
+            assert!(is_served(&open(&disk), start, batches * size), "{batches} from {start}");
         }
 
         for (start, batches) in [(0, 3), (0, 5), (5, 1)] {
@@ -325,7 +374,7 @@ mod tests {
             let log = open(&disk);
             let path = PathBuf::from("/data/topic-0/00000000000000000000.log");
             disk.set_bytes(&path, &[3, 4, 13, 10, 20].map(batch).concat());
-            assert!(!is_served(&log, start, batches).await, "{batches} from {start}");
+            assert!(!is_served(&log, start, batches * size), "{batches} from {start}");
         }
     }
 }

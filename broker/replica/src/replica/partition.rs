@@ -90,7 +90,6 @@ pub struct Partition {
     mirrored: Mutex<Mirrored>,
     checks: Pace,
     writes: Pace,
-    last_append_ms: AtomicI64,
     /// Until when consumers are expected to read from this follower.
     has_readers_until_ms: AtomicI64,
     sync_state: SyncState,
@@ -133,7 +132,6 @@ impl Partition {
             mirrored: Mutex::default(),
             checks: Pace::default(),
             writes: Pace::default(),
-            last_append_ms: AtomicI64::new(0),
             has_readers_until_ms: AtomicI64::new(0),
             sync_state: SyncState::default(),
             tier_state: TierState::new(),
@@ -294,7 +292,6 @@ impl Partition {
 
         let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
         let info = self.on_appended(&mut log, result)?;
-        self.last_append_ms.store(now, Ordering::Relaxed);
         if info.segment_rolled {
             self.request_commit();
         }

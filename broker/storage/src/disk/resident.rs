@@ -10,6 +10,8 @@
 //! | tmpfs | `preadv2`, `fstatfs`, `pread` | 0.5 µs |
 //! | overlayfs | `preadv2`, `fstatfs`, `mmap`, `mincore`, `munmap`, `pread` | 2 µs |
 //! | any | a `pread` on another thread | 3.5 µs and more |
+//!
+//! Only `mincore` tells where bytes come from: `preadv2` starts to read ahead, and succeeds if a fast device answers at once.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -22,29 +24,47 @@ const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 const OVERLAYFS_MAGIC: rustix::fs::FsWord = 0x794c_7630;
 const EXT4_MAGIC: rustix::fs::FsWord = 0xEF53;
 const XFS_MAGIC: rustix::fs::FsWord = 0x5846_5342;
+const BTRFS_MAGIC: rustix::fs::FsWord = 0x9123_683E;
+const F2FS_MAGIC: rustix::fs::FsWord = 0xF2F5_2010;
+
+/// How a file system tells what the page cache holds of a file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PageCache {
+    /// It has no device.
+    HoldsAll,
+    /// `mincore` tells it.
+    Mapped,
+    /// Nothing counts as cached. On NFS, for example, even a read from the page cache may wait.
+    Unknown,
+}
+
+impl PageCache {
+    pub(crate) fn of(descriptor: BorrowedFd<'_>) -> PageCache {
+        match rustix::fs::fstatfs(descriptor).map(|file_system| file_system.f_type) {
+            Ok(TMPFS_MAGIC) => PageCache::HoldsAll,
+            Ok(OVERLAYFS_MAGIC | EXT4_MAGIC | XFS_MAGIC | BTRFS_MAGIC | F2FS_MAGIC) => PageCache::Mapped,
+            _ => PageCache::Unknown,
+        }
+    }
+
+    /// Where the first page of the range begins that is not in memory. Starts no read. In doubt, nothing is in memory.
+    pub(crate) fn first_missing(self, descriptor: BorrowedFd<'_>, position: u64, len: usize) -> Option<u64> {
+        match self {
+            PageCache::HoldsAll => None,
+            PageCache::Mapped => first_missing_of_mapping(descriptor, position, len),
+            PageCache::Unknown => Some(position),
+        }
+    }
+}
 
 /// Reads what the page cache holds without waiting for the device. How many bytes that was; 0 if the first one is not
 /// there.
 pub fn read_resident(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u64) -> usize {
+    let len = buffer.len();
+    let is_in_memory = || PageCache::of(descriptor).first_missing(descriptor, position, len).is_none();
     match read_without_waiting(descriptor, buffer, position) {
-        Err(error) if is_refusal(error) && is_in_memory(descriptor, position, buffer.len()) => {
-            pread(descriptor, buffer, position).unwrap_or(0)
-        }
+        Err(error) if is_refusal(error) && is_in_memory() => pread(descriptor, buffer, position).unwrap_or(0),
         answer => answer.unwrap_or(0),
-    }
-}
-
-/// Whether a read of the byte at `position` would be answered from the page cache.
-pub fn is_resident(descriptor: BorrowedFd<'_>, position: u64) -> bool {
-    shows_residency(read_without_waiting(descriptor, &mut [0], position), || is_in_memory(descriptor, position, 1))
-}
-
-/// Interprets the read of one byte. In doubt the byte is not resident, so that it is read on another thread and verified.
-fn shows_residency(read: Result<usize, Errno>, is_in_memory: impl FnOnce() -> bool) -> bool {
-    match read {
-        // Linux 5.9 and 5.10 may answer 0 instead of EAGAIN.
-        Ok(bytes) => bytes > 0,
-        Err(error) => is_refusal(error) && is_in_memory(),
     }
 }
 
@@ -57,28 +77,19 @@ fn read_without_waiting(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position:
     preadv2(descriptor, &mut [io::IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT)
 }
 
-/// The same without the flag. On other file systems than these, such as NFS, even a read from the page cache may wait.
-fn is_in_memory(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> bool {
-    match rustix::fs::fstatfs(descriptor).map(|file_system| file_system.f_type) {
-        Ok(TMPFS_MAGIC) => true,
-        Ok(OVERLAYFS_MAGIC | EXT4_MAGIC | XFS_MAGIC) => is_mapping_resident(descriptor, position, len),
-        _ => false,
-    }
-}
-
-/// Whether all pages of the range are in memory. `false` for an empty range, and where the kernel does not answer.
 #[expect(unsafe_code, reason = "a mapping is the only thing that mincore can be asked about")]
-fn is_mapping_resident(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> bool {
+fn first_missing_of_mapping(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> Option<u64> {
     // SAFETY: it reads a constant of this process.
     let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096);
     let (offset, length) = from_page_start(position, len, page);
     let Ok(mapping) = MmapOptions::new().offset(offset).len(length).map_raw_read_only(&descriptor) else {
-        return false;
+        return Some(offset);
     };
     let mut pages = vec![0_u8; length.div_ceil(page)];
     // SAFETY: the range is the mapping, which is never read, and there is one byte for each of its pages.
     let answer = unsafe { libc::mincore(mapping.as_mut_ptr().cast(), length, pages.as_mut_ptr()) };
-    len > 0 && answer == 0 && pages.iter().all(|page| page & 1 == 1)
+    let missing = if answer == 0 { pages.iter().position(|state| state & 1 == 0) } else { Some(0) };
+    missing.map(|index| offset + (index * page) as u64)
 }
 
 /// The position and length of a range that is extended back to the start of its first page.
@@ -112,7 +123,7 @@ mod tests {
             let mut buffer = [0; 100];
             assert_eq!(read_resident(file.as_fd(), &mut buffer, 4_090), 100, "{}", dir.display());
             assert_eq!(buffer, [7; 100]);
-            assert!(is_resident(file.as_fd(), LEN as u64 - 1));
+            assert_eq!(PageCache::of(file.as_fd()).first_missing(file.as_fd(), 0, LEN), None);
         }
     }
 
@@ -120,28 +131,16 @@ mod tests {
     #[test]
     fn a_mapping_agrees_with_the_flag() {
         let file = file(&std::env::temp_dir());
-        assert!(is_mapping_resident(file.as_fd(), 5_000, LEN - 5_000));
+        assert_eq!(first_missing_of_mapping(file.as_fd(), 5_000, LEN - 5_000), None);
         fdatasync(&file).unwrap();
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
-        let is_mapped = is_mapping_resident(file.as_fd(), 5_000, 1);
+        let is_mapped = first_missing_of_mapping(file.as_fd(), 5_000, 1).is_none();
         match read_without_waiting(file.as_fd(), &mut [0], 5_000) {
             Err(Errno::AGAIN) => assert!(!is_mapped),
             Err(error) => assert!(is_refusal(error), "{error}"),
             // Also where nothing was mapped: the call begins to read ahead, and a fast device may have answered by then.
             read => assert_eq!(read, Ok(1)),
         }
-    }
-
-    /// Without `preadv2` every range counted as resident, and went from the device to the socket without a check.
-    #[test]
-    fn a_failed_read_does_not_show_residency() {
-        for refusal in [Errno::OPNOTSUPP, Errno::NOSYS, Errno::INVAL, Errno::PERM] {
-            assert!(shows_residency(Err(refusal), || true) && !shows_residency(Err(refusal), || false), "{refusal}");
-        }
-        for read in [Ok(0), Err(Errno::AGAIN), Err(Errno::IO)] {
-            assert!(!shows_residency(read, || true), "{read:?}");
-        }
-        assert!(shows_residency(Ok(1), || false));
     }
 
     #[test]
@@ -154,6 +153,6 @@ mod tests {
     fn what_is_behind_the_end_is_not_there() {
         let file = file(Path::new("/dev/shm"));
         assert_eq!(read_resident(file.as_fd(), &mut [0; 10], 1 << 20), 0);
-        assert!(!is_mapping_resident(file.as_fd(), 0, 0));
+        assert_eq!(first_missing_of_mapping(file.as_fd(), (1 << 20) + 1, 10), Some(1 << 20));
     }
 }

@@ -191,7 +191,7 @@ impl Log {
             });
         }
         let segment_rolled = self.roll_if_needed(records.len(), header.max_timestamp, header.last_offset(), now)?;
-        self.write(&records)?;
+        self.write(&records, now)?;
         self.note_appended([(leader_epoch, header.base_offset)], header.next_offset())?;
         Ok(AppendInfo {
             first_offset: header.base_offset,
@@ -246,7 +246,7 @@ impl Log {
             self.jump_to(first.base_offset, now)?;
             segment_rolled = true;
         }
-        self.write(records)?;
+        self.write(records, now)?;
         self.note_appended(headers.iter().map(|header| (header.leader_epoch, header.base_offset)), last.next_offset())?;
         Ok(AppendInfo {
             first_offset: first.base_offset,
@@ -313,11 +313,11 @@ impl Log {
     }
 
     /// Write all batches with one call. The `.txnindex` entries of transactions that they abort are written first, so that a crash cannot lose one.
-    fn write(&mut self, records: &[u8]) -> Result<(), AppendError> {
+    fn write(&mut self, records: &[u8], now: Timestamp) -> Result<(), AppendError> {
         let active = Arc::clone(self.active());
         let has_markers = batches(records).flatten().any(|batch| batch.header().attributes.is_control());
         if !has_markers {
-            active.append(records, self.config.index_interval_bytes).map_err(|error| {
+            active.append(records, self.config.index_interval_bytes, now).map_err(|error| {
                 // Without a descriptor nothing was written, and there is nothing to cut off.
                 if error.is_out_of_descriptors() { self.refused(error) } else { self.failed_append(error) }
             })?;
@@ -332,7 +332,7 @@ impl Log {
         if !had_transaction_index && active.has_transaction_index() {
             self.unsynced.add_name();
         }
-        if let Err(error) = active.append(records, self.config.index_interval_bytes) {
+        if let Err(error) = active.append(records, self.config.index_interval_bytes, now) {
             // An abort without its marker could hide committed records. The next start makes the index again.
             if before.is_some_and(|len| active.cut_transaction_index(len).is_err()) {
                 return Err(self.broken(error).into());

@@ -5,11 +5,13 @@
 
 use std::collections::VecDeque;
 
-use milena_protocol::types::Offset;
+use milena_protocol::types::{Offset, Timestamp};
 
 use super::BatchPosition;
 
 const RECENT_BATCHES_MAX: usize = 64;
+/// What was appended this short a time ago has not been written back, let alone dropped from the page cache.
+const JUST_WRITTEN_MS: u64 = 5_000;
 
 /// The newest batches, oldest first.
 #[derive(Debug, Default)]
@@ -24,6 +26,20 @@ pub(super) struct RecentBatch {
     pub(super) last_offset: Offset,
     pub(super) position: u32,
     pub(super) size: u32,
+}
+
+/// All bytes from `position` on were appended at `time` or later.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Written {
+    pub(super) position: u64,
+    pub(super) time: Timestamp,
+}
+
+impl Written {
+    /// Whether the bytes from `position` on were appended moments ago.
+    pub(crate) fn is_just_written(self, position: u64, now: Timestamp) -> bool {
+        position >= self.position && now.abs_diff(self.time) < JUST_WRITTEN_MS
+    }
 }
 
 /// What the newest batches say of an offset.

@@ -6,19 +6,21 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use milena_protocol::file_range::FileRange;
 use milena_protocol::record_batch::BatchHeader;
-use milena_protocol::types::Offset;
+use milena_protocol::types::{Offset, Timestamp};
 
 use crate::error::ReadError;
+use crate::log_file::LogFile;
 use crate::segment::{LOG, Segment};
 
 /// Checks the offsets of the batches in one range of a segment.
 #[derive(Clone, Debug)]
 pub struct RangeCheck {
     pub(super) segment: Arc<Segment>,
+    file: Arc<LogFile>,
     from: u64,
     pub(super) to: u64,
-    is_verified: bool,
     /// The next batch holds this offset or a later one.
     next_offset: Offset,
     /// Where the next batch begins.
@@ -31,12 +33,19 @@ pub struct RangeCheck {
 
 impl RangeCheck {
     /// For the bytes `from..to`, which are read from the offset `start` on.
-    pub(super) fn new(segment: &Arc<Segment>, from: u64, to: u64, start: Offset, end_offset: Offset) -> Self {
+    pub(super) fn new(
+        segment: &Arc<Segment>,
+        file: &Arc<LogFile>,
+        from: u64,
+        to: u64,
+        start: Offset,
+        end_offset: Offset,
+    ) -> Self {
         Self {
             segment: Arc::clone(segment),
+            file: Arc::clone(file),
             from,
             to,
-            is_verified: segment.is_verified(from, to),
             next_offset: start,
             next_position: from,
             has_jumped: false,
@@ -44,9 +53,25 @@ impl RangeCheck {
         }
     }
 
-    /// Whether this process wrote or verified all of these bytes.
-    pub fn is_verified(&self) -> bool {
-        self.is_verified
+    /// Whether these bytes were appended moments ago.
+    pub fn is_just_written(&self, now: Timestamp) -> bool {
+        self.segment.written().is_some_and(|written| written.is_just_written(self.from, now))
+    }
+
+    /// Whether this process wrote or verified the first `len` bytes, and they have stayed in the page cache since.
+    pub fn is_warm(&self, len: usize) -> bool {
+        self.file.note_read(self.from, len)
+    }
+
+    /// The first `len` bytes, for a caller that knows that they are warm. Its reads do not ask the page cache again.
+    pub fn warm_range(&self, len: usize) -> FileRange {
+        FileRange { source: self.file.plain(), position: self.from, len }
+    }
+
+    /// The same for a caller that verifies them. The kernel may read ahead, so the rest of the segment is no longer verified.
+    pub fn cold_range(&self, len: usize) -> FileRange {
+        self.segment.forget_verified(self.from);
+        self.warm_range(len)
     }
 
     /// Whether a batch may stand where it does. Call it for each batch in order, and then [`RangeCheck::ends_in_place`].

@@ -97,7 +97,7 @@ impl Partition {
 
         let cuts = self.reader.cuts();
         let plan = self.read(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
-        Ok(Fetched { found: self.found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
+        Ok(Fetched { found: Self::found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
     }
 
     /// Time has passed: followers that fell behind leave the in-sync replicas.

@@ -4,7 +4,6 @@
 //! so no replica gets a record behind the stop offset before it knows that offset. [`crate::mirroring`] moves the log start.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use milena_metadata::image::MetadataImage;
@@ -65,7 +64,7 @@ impl Partition {
         self.check_mirror(leader_epoch, &COPYING)?;
 
         let result = self.write(|| log.append_mirrored(&stamped, at, leader_epoch, now)).await;
-        Ok(self.on_mirrored(&mut log, result, now)?)
+        Ok(self.on_mirrored(&mut log, result)?)
     }
 
     /// Aborts the open transactions of a forced cut-over, and returns them as [`Partition::open_transactions`] does.
@@ -86,7 +85,7 @@ impl Partition {
         self.check_mirror(leader_epoch, &[MirrorState::Forced])?;
 
         let result = self.write(|| log.abort_open_transactions(leader_epoch, now)).await;
-        self.on_mirrored(&mut log, result, now)?;
+        self.on_mirrored(&mut log, result)?;
         Ok(open)
     }
 
@@ -172,14 +171,8 @@ impl Partition {
         if is_allowed { Ok(()) } else { Err(Refusal::NotCopying) }
     }
 
-    fn on_mirrored(
-        &self,
-        log: &mut Log,
-        result: Result<AppendInfo, AppendError>,
-        now: Timestamp,
-    ) -> Result<Offset, AppendError> {
+    fn on_mirrored(&self, log: &mut Log, result: Result<AppendInfo, AppendError>) -> Result<Offset, AppendError> {
         let info = self.on_appended(log, result)?;
-        self.last_append_ms.store(now, Ordering::Relaxed);
         if info.segment_rolled {
             self.request_commit();
         }

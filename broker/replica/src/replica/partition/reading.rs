@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use milena_partition::{ReadPosition, read_position};
 use milena_protocol::file_range::FileRange;
@@ -14,9 +13,6 @@ use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, Re
 
 use super::{Partition, PartitionError, Published, Refusal};
 use crate::remote::CachedChunk;
-
-/// What was appended this short a time ago has not been written back, let alone dropped from the page cache.
-const JUST_WRITTEN_MS: Timestamp = 5_000;
 
 /// Whose records a reader sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +81,7 @@ pub struct LocalRange {
     pub range: FileRange,
     /// What these bytes must be.
     pub check: Check,
-    /// Whether it ends at the log's end and was appended moments ago: it is in the page cache.
+    /// Whether it ends at the log's end and all of it was appended moments ago: it is in the page cache.
     pub just_written: bool,
     /// The truncations of the log before the range was planned.
     pub cuts: Cuts,
@@ -168,9 +164,9 @@ impl Partition {
     }
 
     /// What a plan for at most `max_bytes` has found. It was made after `cuts`.
-    pub(super) fn found(&self, plan: ReadPlan, cuts: Cuts, max_bytes: usize, now: Timestamp) -> Found {
+    pub(super) fn found(plan: ReadPlan, cuts: Cuts, max_bytes: usize, now: Timestamp) -> Found {
         let (Some(range), Some(check)) = (plan.range, plan.check) else { return Found::Nothing };
-        let just_written = range.len < max_bytes && now - self.last_append_ms.load(Ordering::Relaxed) < JUST_WRITTEN_MS;
+        let just_written = range.len < max_bytes && check.is_just_written(now);
         Found::Local(Box::new(LocalRange { range, check: Check::Log(check), just_written, cuts }))
     }
 
@@ -218,7 +214,7 @@ impl Partition {
         } else {
             self.read(|reader| reader.read(start, max_bytes, upper_bound, min_one_batch))?
         };
-        fetched.found = self.found(plan, cuts, max_bytes, spec.now);
+        fetched.found = Self::found(plan, cuts, max_bytes, spec.now);
         Ok(fetched)
     }
 

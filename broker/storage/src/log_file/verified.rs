@@ -1,4 +1,4 @@
-//! Which bytes of a .log this process has written or verified: the others are checked before they are sent for the first time.
+//! Which bytes of a .log this process has written or verified: the others are checked before they are sent.
 //!
 //! A few disjoint ranges: a writer grows one at the end, each reader one of its own, and ranges that meet become one. Where there are too many the
 //! smallest is forgotten, which only costs a second check. Kafka has no such thing: it leaves checksums to its clients.
@@ -7,12 +7,12 @@ const RANGES_MAX: usize = 32;
 
 /// Half-open ranges, ascending, with gaps between them.
 #[derive(Debug, Default)]
-pub(super) struct Verified {
+pub(crate) struct Verified {
     ranges: Vec<(u64, u64)>,
 }
 
 impl Verified {
-    pub(super) fn add(&mut self, from: u64, to: u64) {
+    pub(crate) fn add(&mut self, from: u64, to: u64) {
         if from >= to {
             return;
         }
@@ -36,13 +36,28 @@ impl Verified {
         }
     }
 
-    pub(super) fn covers(&self, from: u64, to: u64) -> bool {
-        let holding = self.ranges.partition_point(|range| range.0 <= from).checked_sub(1);
-        from >= to || holding.and_then(|index| self.ranges.get(index)).is_some_and(|range| to <= range.1)
+    /// Notes a read of `from..to`, and returns whether these bytes are verified and in the page cache. If they are not, the kernel
+    /// may read ahead, so everything from the first such byte on is forgotten.
+    pub(crate) fn note_read(&mut self, from: u64, to: u64, first_missing_page: Option<u64>) -> bool {
+        let warm_end = self.end_from(from).min(first_missing_page.unwrap_or(u64::MAX));
+        if warm_end < to {
+            self.truncate(warm_end);
+        }
+        self.covers(from, to)
     }
 
-    /// The file now ends at `len`.
-    pub(super) fn truncate(&mut self, len: u64) {
+    fn covers(&self, from: u64, to: u64) -> bool {
+        self.end_from(from) >= to
+    }
+
+    /// The first byte from `from` on that is not verified.
+    fn end_from(&self, from: u64) -> u64 {
+        let holding = self.ranges.partition_point(|range| range.0 <= from).checked_sub(1);
+        holding.and_then(|index| self.ranges.get(index)).map_or(from, |range| range.1.max(from))
+    }
+
+    /// Forgets everything from `len` on.
+    pub(crate) fn truncate(&mut self, len: u64) {
         self.ranges.retain(|range| range.0 < len);
         if let Some(last) = self.ranges.last_mut() {
             last.1 = last.1.min(len);
@@ -67,6 +82,19 @@ mod tests {
         assert!(!verified.covers(7, 11) && !verified.covers(39, 41));
         verified.truncate(15);
         assert_eq!(verified.ranges, [(0, 8), (10, 15)]);
+    }
+
+    #[test]
+    fn a_read_that_may_reach_the_device_forgets_what_lies_behind() {
+        let after = |from, to, first_missing_page| {
+            let mut verified = Verified { ranges: vec![(0, 20), (30, 40)] };
+            (verified.note_read(from, to, first_missing_page), verified.ranges)
+        };
+        assert_eq!(after(5, 20, None), (true, vec![(0, 20), (30, 40)]));
+        assert_eq!(after(5, 20, Some(4)), (false, vec![(0, 4)]));
+        assert_eq!(after(5, 20, Some(12)), (false, vec![(0, 12)]));
+        assert_eq!(after(5, 21, None), (false, vec![(0, 20)]));
+        assert_eq!(after(22, 25, None), (false, vec![(0, 20)]));
     }
 
     proptest! {

@@ -1,0 +1,87 @@
+//! An open .log file that notices when its bytes may come back from the device.
+//!
+//! Bytes are *warm* if this process wrote or verified them and the page cache still holds them. A read of other bytes may make the
+//! kernel read ahead, by a distance that it does not tell. Such a read therefore first forgets that the rest of the file was verified.
+//! This holds for every reader: a seek, the cleaner, an upload. Reads by other processes are not noticed.
+
+mod verified;
+
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::sync::{Arc, OnceLock};
+
+use milena_protocol::file_range::FileSource;
+use milena_protocol::types::Timestamp;
+use parking_lot::Mutex;
+
+use crate::disk::{DiskFile, PageCache};
+
+pub(crate) use verified::Verified;
+
+#[derive(Debug)]
+pub(crate) struct LogFile {
+    file: Arc<dyn DiskFile>,
+    /// Belongs to the segment, and outlives the descriptor.
+    verified: Arc<Mutex<Verified>>,
+    page_cache: OnceLock<PageCache>,
+}
+
+impl LogFile {
+    pub(crate) fn new(file: Arc<dyn DiskFile>, verified: &Arc<Mutex<Verified>>) -> LogFile {
+        LogFile { file, verified: Arc::clone(verified), page_cache: OnceLock::new() }
+    }
+
+    /// Call it before these bytes are read. Returns whether they are warm.
+    pub(crate) fn note_read(&self, position: u64, len: usize) -> bool {
+        let first_missing_page = match self.file.descriptor() {
+            Some(file) => self.page_cache.get_or_init(|| PageCache::of(file)).first_missing(file, position, len),
+            None => Some(position),
+        };
+        self.verified.lock().note_read(position, position + len as u64, first_missing_page)
+    }
+
+    /// The same file, whose reads are not noted.
+    pub(crate) fn plain(&self) -> Arc<dyn DiskFile> {
+        Arc::clone(&self.file)
+    }
+}
+
+impl FileSource for LogFile {
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        self.file.descriptor()
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        self.note_read(position, buffer.len());
+        self.file.read_exact_at(buffer, position)
+    }
+}
+
+impl DiskFile for LogFile {
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.file.write_all_at(bytes, position)
+    }
+
+    fn truncate(&self, len: u64) -> io::Result<()> {
+        // The kernel reads the page in which the file now ends.
+        self.note_read(len, 1);
+        self.file.truncate(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn set_modified(&self, modified: Timestamp) -> io::Result<()> {
+        self.file.set_modified(modified)
+    }
+
+    fn read_at_most(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.note_read(position, buffer.len());
+        self.file.read_at_most(buffer, position)
+    }
+}

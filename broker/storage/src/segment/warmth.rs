@@ -1,0 +1,41 @@
+//! What a segment knows about the origin of its bytes: which were just appended, and which are verified.
+
+use milena_protocol::types::Timestamp;
+
+use super::{Segment, Written};
+use crate::error::DiskError;
+
+impl Segment {
+    /// Call it before an append. The first append after a few seconds sets a new mark.
+    pub(super) fn note_append(&self, now: Timestamp) -> Result<(), DiskError> {
+        let mut state = self.state.lock();
+        let position = state.size;
+        if state.written.is_some_and(|written| written.is_just_written(position, now)) {
+            return Ok(());
+        }
+        state.written = Some(Written { position, time: now });
+        drop(state);
+
+        // To append to a page that was evicted, the kernel reads it.
+        if let Some(last) = position.checked_sub(1) {
+            self.open_log()?.note_read(last, 1);
+        }
+        Ok(())
+    }
+
+    /// The newest mark of an append.
+    pub(crate) fn written(&self) -> Option<Written> {
+        self.state.lock().written
+    }
+
+    /// The checksums of all batches in this range of the .log are right.
+    pub(crate) fn mark_verified(&self, from: u64, to: u64) {
+        let state = self.state.lock();
+        self.verified.lock().add(from, to.min(state.size));
+    }
+
+    /// The bytes from `position` on must be verified again.
+    pub(crate) fn forget_verified(&self, position: u64) {
+        self.verified.lock().truncate(position);
+    }
+}
