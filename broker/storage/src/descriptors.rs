@@ -7,11 +7,15 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, may_wait};
 use crate::log_file::LogFile;
+
+/// A thread that holds a slot for longer than this probably waits for the device.
+const SLOT_PATIENCE: Duration = Duration::from_micros(100);
 
 /// Bounds the open files and the cached index files of all logs of a process.
 #[derive(Debug)]
@@ -98,7 +102,8 @@ impl<T: Clone> Pool<T> {
 
     /// The value in `slot`, or the one that `load` makes together with its weight.
     pub(crate) fn get<E>(&self, slot: &Arc<Slot<T>>, load: impl FnOnce() -> Result<(T, usize), E>) -> Result<T, E> {
-        let mut guard = slot.value.lock();
+        let guard = if may_wait() { Some(slot.value.lock()) } else { slot.value.try_lock_for(SLOT_PATIENCE) };
+        let Some(mut guard) = guard else { return load().map(|(value, _)| value) };
         if let Some(value) = guard.as_ref() {
             slot.used.store(true, Ordering::Relaxed);
             return Ok(value.clone());
@@ -208,5 +213,13 @@ mod tests {
         get(&pool, &kept, 5);
         assert!(pool.held.lock().weight <= 2);
         assert_eq!(get(&pool, &kept, 6), 5);
+    }
+
+    #[test]
+    fn a_thread_that_may_not_wait_passes_a_slot_that_is_being_loaded() {
+        let (pool, slot) = (Pool::new(2), Arc::new(Slot::default()));
+        let load = || Ok::<_, Infallible>((crate::disk::without_waiting(|| get(&pool, &slot, 1)) + 1, 1));
+        assert_eq!(pool.get(&slot, load), Ok(2));
+        assert_eq!(get(&pool, &slot, 9), 2);
     }
 }

@@ -8,6 +8,7 @@ mod os;
 mod os_lock;
 mod resident;
 mod sim;
+mod waiting;
 
 use std::fmt::Debug;
 use std::io;
@@ -21,6 +22,8 @@ pub use os::OsDisk;
 pub(crate) use resident::PageCache;
 pub use resident::read_resident;
 pub use sim::{Crash, Fault, SimDisk};
+pub(crate) use waiting::may_wait;
+pub use waiting::without_waiting;
 
 /// Largest read or write in the background. A kernel without preemption gives the processor to nobody else until the
 /// call returns, and a megabyte can take it two milliseconds: as long as producers would have to wait.

@@ -215,6 +215,13 @@ pub enum ReadError {
     Undecodable(CorruptFile),
 }
 
+impl ReadError {
+    /// Whether the read would have waited for the device: see [`crate::disk::without_waiting`].
+    pub fn would_block(&self) -> bool {
+        matches!(self, ReadError::Disk(error) if error.source.kind() == io::ErrorKind::WouldBlock)
+    }
+}
+
 /// A partition directory that belongs to another topic of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the directory belongs to topic id {found}, not to {expected}")]

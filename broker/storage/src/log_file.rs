@@ -14,7 +14,7 @@ use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
 use parking_lot::Mutex;
 
-use crate::disk::{DiskFile, PageCache};
+use crate::disk::{DiskFile, PageCache, may_wait};
 
 pub(crate) use verified::Verified;
 
@@ -33,11 +33,23 @@ impl LogFile {
 
     /// Call it before these bytes are read. Returns whether they are warm.
     pub(crate) fn note_read(&self, position: u64, len: usize) -> bool {
-        let first_missing_page = match self.file.descriptor() {
-            Some(file) => self.page_cache.get_or_init(|| PageCache::of(file)).first_missing(file, position, len),
-            None => Some(position),
-        };
+        let first_missing_page = self.first_missing_page(position, len);
         self.verified.lock().note_read(position, position + len as u64, first_missing_page)
+    }
+
+    /// Notes a read, or refuses it if this thread may not wait. Even to start a read, the kernel may need the device.
+    fn begin_read(&self, position: u64, len: usize) -> io::Result<()> {
+        let first_missing_page = self.first_missing_page(position, len);
+        if first_missing_page.is_some() && !may_wait() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        self.verified.lock().note_read(position, position + len as u64, first_missing_page);
+        Ok(())
+    }
+
+    fn first_missing_page(&self, position: u64, len: usize) -> Option<u64> {
+        let Some(file) = self.file.descriptor() else { return Some(position) };
+        self.page_cache.get_or_init(|| PageCache::of(file)).first_missing(file, position, len)
     }
 
     /// The same file, whose reads are not noted.
@@ -52,7 +64,7 @@ impl FileSource for LogFile {
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
-        self.note_read(position, buffer.len());
+        self.begin_read(position, buffer.len())?;
         self.file.read_exact_at(buffer, position)
     }
 }
@@ -81,7 +93,7 @@ impl DiskFile for LogFile {
     }
 
     fn read_at_most(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.note_read(position, buffer.len());
+        self.begin_read(position, buffer.len())?;
         self.file.read_at_most(buffer, position)
     }
 }

@@ -338,11 +338,12 @@ impl Read<'_> {
             if fetch_offset >= bound || row.is_downloading() {
                 return None;
             }
-            let reader = row.partition.as_ref()?.reader();
+            let partition = row.partition.as_ref()?;
+            let reader = partition.reader();
             if fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(fetch_offset, bound) {
                 return Some(i64::from(i32::MAX));
             }
-            let bytes = reader.bytes_between(fetch_offset, bound).ok()?;
+            let bytes = partition.seek(|reader| reader.bytes_between(fetch_offset, bound)).ok()?;
             Some((bytes as i64).min(i64::from(max_bytes)))
         };
         rows.iter().filter_map(bytes).sum()

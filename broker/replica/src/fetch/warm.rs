@@ -377,4 +377,26 @@ mod tests {
             assert!(!is_served(&log, start, batches * size), "{batches} from {start}");
         }
     }
+
+    /// A seek read batch headers from the device on the connection's thread.
+    #[test]
+    fn a_seek_tells_when_it_would_wait_for_the_device() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
+        for offset in 0..100 {
+            log.append_as_follower(&batch(offset, 10_000), 0).unwrap();
+        }
+        let file = std::fs::File::open(dir.path().join("topic-0/00000000000000000000.log")).unwrap();
+        let would_block = |start| {
+            let plan = disk::without_waiting(|| log.reader().read(start, 1, Offset::MAX, true));
+            plan.is_err_and(|error| error.would_block())
+        };
+        assert!(!would_block(20));
+
+        file.sync_data().unwrap();
+        fadvise(&file, 0, None, Advice::DontNeed).unwrap();
+        assert!(would_block(20) || fstatfs(&file).unwrap().f_type == TMPFS);
+        assert!(!would_block(99), "the places of the newest batches are in memory");
+        assert!(is_served(&log, 20, 1) && !would_block(20));
+    }
 }

@@ -562,10 +562,7 @@ impl Partition {
             self.followers.on_offsets_moved(self);
             // A marker releases the records of its transaction to `read_committed`.
             let from = if stable > stable_before { stable_before } else { before.high_watermark };
-            self.fetch_waiters.arrived(|| {
-                let bytes = self.reader.bytes_between(from, now.high_watermark);
-                bytes.unwrap_or(u64::MAX >> 1) as i64
-            });
+            self.fetch_waiters.arrived(|| self.bytes_at_most(from, now.high_watermark));
         }
     }
 }

@@ -24,18 +24,13 @@ impl Batches {
     /// Finds the batches with the `wanted` offsets. A gap before the first one does not count against these.
     /// The search ends at bytes that cannot be read or are no batch: the check of the range reports them.
     pub(super) async fn find(range: &FileRange, wanted: Range<Offset>, aborted: Vec<AbortedTransaction>) -> Self {
-        let resident = |buffer: &mut [u8], position| {
-            range.source.descriptor().is_some_and(|file| disk::read_resident(file, buffer, position) == buffer.len())
-        };
         let mut found = Self::default();
-        if found.read(range, &wanted, &aborted, resident).is_some() {
+        if disk::without_waiting(|| found.read(range, &wanted, &aborted)).is_some() {
             return found;
         }
         let range = range.clone();
         let from_device = milena_replica::env::spawn_blocking(move || {
-            found.read(&range, &wanted, &aborted, |buffer, position| {
-                range.source.read_exact_at(buffer, position).is_ok()
-            });
+            found.read(&range, &wanted, &aborted);
             found
         });
         from_device.await.unwrap_or_default()
@@ -53,14 +48,8 @@ impl Batches {
         first.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[last]
     }
 
-    /// Goes on behind the batches that are known. `None` if `fill` could not read.
-    fn read(
-        &mut self,
-        range: &FileRange,
-        wanted: &Range<Offset>,
-        aborted: &[AbortedTransaction],
-        fill: impl Fn(&mut [u8], u64) -> bool,
-    ) -> Option<()> {
+    /// Goes on behind the batches that are known. `None` if a read fails.
+    fn read(&mut self, range: &FileRange, wanted: &Range<Offset>, aborted: &[AbortedTransaction]) -> Option<()> {
         let (mut block, mut block_start, mut size) = (Vec::new(), 0, usize::MAX);
         loop {
             let (position, next_offset) = (self.bytes(), self.batches.last().map(|batch| batch.offsets.end));
@@ -72,7 +61,7 @@ impl Batches {
             if position + BATCH_HEADER_BYTES.min(left) > block_start + block.len() {
                 block = vec![0; left.min(if size < SMALL_BATCH_BYTES { BLOCK_BYTES } else { BATCH_HEADER_BYTES })];
                 block_start = position;
-                fill(&mut block, range.position + position as u64).then_some(())?;
+                range.source.read_exact_at(&mut block, range.position + position as u64).ok()?;
             }
 
             match batch_at(&block[position - block_start..], next_offset.unwrap_or(wanted.start), aborted) {

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
-use rustix::fs::{FallocateFlags, FsWord};
+use rustix::fs::{CWD, FallocateFlags, FsWord, Mode, OFlags, ResolveFlags};
 
-use super::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, Space, os_lock};
+use super::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, Space, may_wait, os_lock, read_resident};
 
 const EXT4: FsWord = 0xEF53;
 const MIB: u64 = 1024 * 1024;
@@ -25,6 +25,9 @@ pub struct OsDisk;
 
 impl Disk for OsDisk {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
+        if !may_wait() {
+            return Ok(Arc::new(OsFile(open_cached(path, how).ok_or(io::ErrorKind::WouldBlock)?)));
+        }
         let mut options = OpenOptions::new();
         options.read(true);
         match how {
@@ -98,8 +101,22 @@ impl Disk for OsDisk {
     }
 }
 
+/// Opens an existing file whose whole path the kernel has in memory. After any error, a usual `open` finds the reason.
+fn open_cached(path: &Path, how: Open) -> Option<File> {
+    let access = if how == Open::Read { OFlags::RDONLY } else { OFlags::RDWR };
+    rustix::fs::openat2(CWD, path, access | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::CACHED).ok().map(File::from)
+}
+
 #[derive(Debug)]
 struct OsFile(File);
+
+impl OsFile {
+    /// Fills `buffer` from the page cache. The end of the file looks like a missing page.
+    fn read_cached(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        let read = read_resident(self.0.as_fd(), buffer, position);
+        if read == buffer.len() { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
+    }
+}
 
 impl FileSource for OsFile {
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
@@ -107,7 +124,7 @@ impl FileSource for OsFile {
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
-        self.0.read_exact_at(buffer, position)
+        if may_wait() { self.0.read_exact_at(buffer, position) } else { self.read_cached(buffer, position) }
     }
 }
 
@@ -144,6 +161,9 @@ impl DiskFile for OsFile {
     }
 
     fn read_at_most(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        if !may_wait() {
+            return self.read_cached(buffer, position).map(|()| buffer.len());
+        }
         let mut filled = 0;
         while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty()) {
             match self.0.read_at(rest, position + filled as u64) {
@@ -176,5 +196,20 @@ mod tests {
         assert_eq!([to_allocate(0..0), around(4 * MIB), around(65 * MIB)], [None, None, None]);
         assert_eq!(around(8 * MIB), Some(8 * MIB + 1..9 * MIB));
         assert_eq!(around(1024 * MIB), Some(1024 * MIB + 1..1040 * MIB));
+    }
+
+    #[test]
+    fn without_waiting_a_file_is_not_created_and_no_end_is_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let open = || crate::disk::without_waiting(|| OsDisk.open(&path, Open::Create));
+        assert_eq!(open().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+
+        let file = OsDisk.open(&path, Open::Create).unwrap();
+        file.write_all_at(b"four", 0).unwrap();
+        let read = |len| crate::disk::without_waiting(|| file.read_at_most(&mut vec![0; len], 0));
+        assert_eq!(read(4).unwrap(), 4);
+        assert_eq!(read(5).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        assert_eq!(file.read_at_most(&mut [0; 5], 0).unwrap(), 4);
     }
 }

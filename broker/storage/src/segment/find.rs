@@ -38,10 +38,10 @@ impl Segment {
         if start > 0 && start < limit {
             let mut scan = HeaderScan::new(&*file, start, limit);
             // An index that points elsewhere than at a batch, or too far, is not believed: the walk begins at the segment's start instead.
-            if let Ok(Some(first)) = scan.next()
-                && first.1.base_offset <= target
-            {
-                return self.walk(Some(first), scan, target);
+            match scan.next().map_err(|error| error.at(&self.path(LOG))) {
+                Ok(Some(first)) if first.1.base_offset <= target => return self.walk(Some(first), scan, target),
+                Err(error) if error.would_block() => return Err(error),
+                _ => {}
             }
         }
         self.walk(None, HeaderScan::new(&*file, 0, limit), target)

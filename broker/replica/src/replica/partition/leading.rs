@@ -41,7 +41,7 @@ impl Partition {
         }
         let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
         let epoch_end =
-            self.read(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
+            self.seek(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
         let mut position = Err(Refusal::NotLeader);
         self.decide(&mut log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
             Ok((found, effects)) => {
@@ -96,7 +96,7 @@ impl Partition {
         }
 
         let cuts = self.reader.cuts();
-        let plan = self.read(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
+        let plan = self.seek(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
         Ok(Fetched { found: Self::found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
     }
 

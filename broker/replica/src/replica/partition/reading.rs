@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_partition::{ReadPosition, read_position};
 use milena_protocol::file_range::FileRange;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::disk::without_waiting;
 use milena_storage::error::DiskError;
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::planted::{self, Bug};
@@ -151,7 +152,7 @@ impl Found {
 }
 
 impl Partition {
-    /// Plans a read of a partition that this broker leads. Never waits and never takes the append lock.
+    /// Plans a read of a partition that this broker leads. Never takes the append lock, but may [seek](Partition::seek).
     pub fn fetch(&self, spec: FetchSpec) -> Result<Fetched, PartitionError> {
         let published = self.published();
         published.check_leader(spec.current_leader_epoch)?;
@@ -206,13 +207,13 @@ impl Partition {
 
         let plan = if spec.isolation == Isolation::ReadCommitted {
             let (plan, aborted) =
-                self.read(|reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch))?;
+                self.seek(|reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch))?;
             // Kafka sends null with a first batch that exceeds a positive limit.
             let is_too_large = plan.is_empty() && (1..plan.first_batch_bytes).contains(&max_bytes);
             fetched.aborted = (!is_too_large).then_some(aborted);
             plan
         } else {
-            self.read(|reader| reader.read(start, max_bytes, upper_bound, min_one_batch))?
+            self.seek(|reader| reader.read(start, max_bytes, upper_bound, min_one_batch))?
         };
         fetched.found = Self::found(plan, cuts, max_bytes, spec.now);
         Ok(fetched)
@@ -223,6 +224,20 @@ impl Partition {
     pub fn read<T>(&self, read: impl FnOnce(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
         let cuts = self.reader.cuts();
         read(&self.reader).map_err(|error| self.on_read_error(error, cuts))
+    }
+
+    /// The same for a search on a thread of the runtime. If it needs the device, it runs again where the runtime can replace the
+    /// thread. Later searches of the task need no further hand-over until it yields. Hold no blocking lock that others need.
+    pub fn seek<T>(&self, seek: impl Fn(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
+        self.read(|reader| match without_waiting(|| seek(reader)) {
+            Err(error) if error.would_block() => crate::env::blocking(|| seek(reader)),
+            result => result,
+        })
+    }
+
+    /// The bytes between two offsets. If only the device can tell, more than any fetch waits for.
+    pub(super) fn bytes_at_most(&self, from: Offset, to: Offset) -> i64 {
+        without_waiting(|| self.reader.bytes_between(from, to)).map_or(i64::from(i32::MAX), |bytes| bytes as i64)
     }
 
     /// A read that was planned at `cuts` has failed. If a truncation took its bytes, the reader is sent to look for the leader.

@@ -235,7 +235,7 @@ impl Partition {
 
     /// Whether the log ends below the tier, or has other records there.
     pub(crate) fn conflicts_with(&self, tier: &Tier) -> Result<bool, PartitionError> {
-        if tier.is_on() { self.read(|reader| milena_tier::conflicts(tier, reader)) } else { Ok(false) }
+        if tier.is_on() { self.seek(|reader| milena_tier::conflicts(tier, reader)) } else { Ok(false) }
     }
 
     /// Replaces a log that conflicts with the tier by an empty one at its end, and leads. Cancel-safe.
