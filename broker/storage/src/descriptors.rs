@@ -1,4 +1,4 @@
-//! Bounds what the logs of a process hold open: .log files, and index files read into memory.
+//! Bounds what the logs of a process hold open: .log files, index files read into memory, and copies of the newest batches.
 //!
 //! Each segment has slots that are empty until somebody reads or writes; a pool empties those that were not used lately (second chance) when it holds more
 //! than its bound. Who still uses a file that left its slot keeps it alive through its own `Arc`, so the bound is on idle files. Index files are
@@ -11,9 +11,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::copies::Copies;
 use crate::disk::{Disk, may_wait};
 use crate::log_file::LogFile;
 
+/// Memory for the copies of the newest batches of all logs.
+const ALL_COPIES_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A thread that holds a slot for longer than this probably waits for the device.
 const SLOT_PATIENCE: Duration = Duration::from_micros(100);
 
@@ -22,12 +25,17 @@ const SLOT_PATIENCE: Duration = Duration::from_micros(100);
 pub struct Descriptors {
     files: Pool<Arc<LogFile>>,
     indexes: Pool<Arc<[u8]>>,
+    copies: Pool<Arc<Mutex<Copies>>>,
 }
 
 impl Descriptors {
     /// At most `open_files_max` idle files stay open and `index_bytes_max` bytes of index files in memory.
     pub fn new(open_files_max: usize, index_bytes_max: usize) -> Arc<Descriptors> {
-        Arc::new(Descriptors { files: Pool::new(open_files_max), indexes: Pool::new(index_bytes_max) })
+        Arc::new(Descriptors {
+            files: Pool::new(open_files_max),
+            indexes: Pool::new(index_bytes_max),
+            copies: Pool::new(ALL_COPIES_BYTES_MAX),
+        })
     }
 
     /// Files held open at the moment.
@@ -41,6 +49,10 @@ impl Descriptors {
 
     pub(crate) fn indexes(&self) -> &Pool<Arc<[u8]>> {
         &self.indexes
+    }
+
+    pub(crate) fn copies(&self) -> &Pool<Arc<Mutex<Copies>>> {
+        &self.copies
     }
 }
 
@@ -61,6 +73,11 @@ impl<T> Slot<T> {
     /// Forget the value: it is no longer what is on disk.
     pub(crate) fn clear(&self) {
         *self.value.lock() = None;
+    }
+
+    /// Changes the value if there is one, and forgets it unless `keep` returns true. This does not count as a use.
+    pub(crate) fn retain(&self, keep: impl FnOnce(&mut T) -> bool) {
+        drop(self.value.lock().take_if(|value| !keep(value)));
     }
 }
 

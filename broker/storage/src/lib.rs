@@ -8,6 +8,7 @@ mod append_origin;
 pub mod aside;
 pub mod checkpoint;
 pub mod compaction;
+mod copies;
 pub mod descriptors;
 pub mod disk;
 pub mod env;

@@ -20,6 +20,7 @@ use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
+use crate::copies::Copies;
 use crate::descriptors::{BoundedDisk, Slot};
 use crate::disk::{Disk, DiskFile, Open};
 use crate::error::{DiskError, ReadError};
@@ -101,6 +102,7 @@ pub(crate) struct Segment {
     offset_index: Arc<Slot<Arc<[u8]>>>,
     time_index: Arc<Slot<Arc<[u8]>>>,
     transaction_index: Arc<Slot<Arc<[u8]>>>,
+    copies: Arc<Slot<Arc<Mutex<Copies>>>>,
     /// Held while the files get other names, and while one of them is opened by its name.
     stage: RwLock<Stage>,
     state: Mutex<State>,
@@ -164,6 +166,7 @@ impl Segment {
             offset_index: Arc::default(),
             time_index: Arc::default(),
             transaction_index: Arc::default(),
+            copies: Arc::default(),
             stage: RwLock::new(Stage::Live),
             state: Mutex::new(state),
             verified: Arc::default(),
@@ -222,8 +225,10 @@ impl Segment {
 
     /// Write `bytes`, whole batches that continue the segment, with one call, and note them in the indexes.
     pub(crate) fn append(&self, bytes: &[u8], index_interval_bytes: i32, now: Timestamp) -> Result<(), DiskError> {
-        self.note_append(now)?;
-        self.append_in_pieces(bytes, bytes.len().max(1), index_interval_bytes)
+        let position = self.note_append(now)?;
+        self.append_in_pieces(bytes, bytes.len().max(1), index_interval_bytes)?;
+        self.copies.retain(|copies| copies.lock().push(position, bytes));
+        Ok(())
     }
 
     /// As `append`, with at most `piece_bytes` a write.
@@ -375,6 +380,7 @@ impl Segment {
 
     /// Cut everything from the batch that holds `offset` on. Index entries are cut accordingly, on disk, too.
     pub(crate) fn truncate_to(&self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), ReadError> {
+        self.copies.clear();
         self.write_indexes()?;
         let Some(found) = self.find(offset, self.size())? else { return Ok(()) };
         let relative = u32::try_from(offset - self.base_offset).unwrap_or(u32::MAX);

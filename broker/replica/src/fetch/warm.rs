@@ -2,7 +2,7 @@
 //! before the connection's thread sends them from the page cache.
 //!
 //! A range is warm if it was appended a moment ago, or if it is verified and in the page cache (`storage/src/log_file.rs`).
-//! A small warm range is read at once; a large one is left to `sendfile`. A source without a descriptor has no page cache
+//! A small warm range is taken from memory or read at once; a large one is left to `sendfile`. A source without a descriptor has no page cache
 //! and is read and checked each time.
 //!
 //! Without this a `sendfile` of a cold range would stall every connection on that thread (KAFKA-7504).
@@ -72,6 +72,12 @@ pub(super) async fn ready(range: FileRange, just_written: bool, check: RangeChec
 
 /// The range as it is sent, if it needs no check. `just_written`: it ends at the log's end and was appended moments ago.
 fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<Chunk> {
+    if just_written
+        && range.len < READ_BELOW_BYTES
+        && let Some(bytes) = check.copy(range.len)
+    {
+        return Some(Chunk::Bytes(bytes));
+    }
     let descriptor = range.source.descriptor()?;
     if !just_written && !check.is_warm(range.len) {
         return None;
@@ -225,7 +231,7 @@ mod tests {
     use milena_protocol::record_batch::set_base_offset;
     use milena_protocol::records::BatchBuilder;
     use milena_protocol::types::{Offset, TopicPartition};
-    use milena_storage::{Descriptors, Disk, Log, LogConfig, OpenLog, OsDisk, SimDisk};
+    use milena_storage::{Descriptors, Disk, Log, LogConfig, OpenLog, OsDisk, Reason, SimDisk};
     use rustix::fs::{Advice, fadvise, fstatfs};
 
     use super::*;
@@ -398,5 +404,27 @@ mod tests {
         assert!(would_block(20) || fstatfs(&file).unwrap().f_type == TMPFS);
         assert!(!would_block(99), "the places of the newest batches are in memory");
         assert!(is_served(&log, 20, 1) && !would_block(20));
+    }
+
+    #[test]
+    fn readers_at_the_end_get_copies_but_none_of_a_truncated_batch() {
+        let mut log = open(&SimDisk::new(1));
+        // A simulated file has no descriptor, so these bytes can only come from memory.
+        let copy = |(range, check): (FileRange, RangeCheck)| match at_once(&range, true, &check) {
+            Some(Chunk::Bytes(bytes)) => Some(bytes.to_vec()),
+            _ => None,
+        };
+        log.append_as_follower(&batch(0, 5), 0).unwrap();
+        assert_eq!(copy(plan(&log, 0, 1_000)), None, "nothing is copied before the first reader");
+        for offset in [1, 2] {
+            log.append_as_follower(&batch(offset, 5), 0).unwrap();
+        }
+        assert_eq!(copy(plan(&log, 1, 1_000)), Some([batch(1, 5), batch(2, 5)].concat()));
+
+        let overtaken = plan(&log, 2, 1_000);
+        log.truncate_to(2, 0, Reason::Replication).unwrap();
+        assert_eq!(copy(overtaken), None);
+        log.append_as_follower(&batch(2, 9), 0).unwrap();
+        assert_eq!(copy(plan(&log, 2, 1_000)), Some(batch(2, 9).to_vec()));
     }
 }

@@ -55,6 +55,7 @@ impl Segment {
         self.note_largest_timestamp()?;
         self.write_indexes()?;
         self.state.lock().recent.forget();
+        self.copies.clear();
         Ok(())
     }
 

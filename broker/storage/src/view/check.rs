@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use milena_protocol::file_range::FileRange;
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{Offset, Timestamp};
@@ -56,6 +57,11 @@ impl RangeCheck {
     /// Whether these bytes were appended moments ago.
     pub fn is_just_written(&self, now: Timestamp) -> bool {
         self.segment.written().is_some_and(|written| written.is_just_written(self.from, now))
+    }
+
+    /// The first `len` bytes, if memory has a copy. For a reader at the end of the log: the next small appends are copied for it.
+    pub fn copy(&self, len: usize) -> Option<Bytes> {
+        self.segment.copy_of(self.from, len)
     }
 
     /// Whether this process wrote or verified the first `len` bytes, and they have stayed in the page cache since.
