@@ -22,6 +22,8 @@ pub const LOG_OVERHEAD: usize = 12;
 pub const BATCH_HEADER_BYTES: usize = 61;
 /// Bytes one must have to know a batch's size and format: up to and including `magic`.
 pub const HEADER_BYTES_UP_TO_MAGIC: usize = 17;
+/// Bytes at the start of a batch that its checksum does not cover.
+pub const BYTES_BEFORE_CHECKSUMMED: usize = 21;
 /// The message format of today.
 pub const MAGIC_V2: i8 = 2;
 
@@ -30,7 +32,7 @@ const OLD_RECORD_OVERHEAD: i32 = 14;
 const LEADER_EPOCH_AT: usize = 12;
 const MAGIC_AT: usize = 16;
 const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
+const ATTRIBUTES_AT: usize = BYTES_BEFORE_CHECKSUMMED;
 const LAST_OFFSET_DELTA_AT: usize = 23;
 const BASE_TIMESTAMP_AT: usize = 27;
 const MAX_TIMESTAMP_AT: usize = 35;

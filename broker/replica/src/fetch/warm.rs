@@ -9,12 +9,15 @@
 
 use std::cell::Cell;
 use std::io;
+use std::ops::Range;
 
 use bytes::BytesMut;
-use milena_protocol::BatchView;
+use milena_protocol::checksum;
 use milena_protocol::file_range::{Chunk, FileRange};
 use milena_protocol::legacy::message_set::MessageView;
-use milena_protocol::record_batch::{BatchError, size_at_start};
+use milena_protocol::record_batch::{
+    BATCH_HEADER_BYTES, BYTES_BEFORE_CHECKSUMMED, BatchError, BatchHeader, HEADER_BYTES_UP_TO_MAGIC, size_at_start,
+};
 use milena_storage::error::{CorruptFile, DiskError};
 use milena_storage::planted::{self, Bug};
 use milena_storage::{Cuts, RangeCheck, ReadError, disk};
@@ -23,12 +26,10 @@ use crate::replica::partition::{Partition, PartitionError};
 
 /// Below this a copy through memory is cheaper than `sendfile`.
 const READ_BELOW_BYTES: usize = 8 * 1024;
-/// Bytes read at once; a batch larger than this is read whole.
-const STEP_BYTES: usize = 1024 * 1024;
-/// Where a batch says its magic, and a message too.
-const MAGIC_OFFSET: usize = 16;
-/// Length of the part of a batch that tells its size and what it is.
-const HEADER_BYTES: usize = milena_protocol::record_batch::HEADER_BYTES_UP_TO_MAGIC;
+/// Bytes read at once. They are still in the processor's cache when their checksum is computed.
+const STEP_BYTES: usize = 128 * 1024;
+/// After a batch of this size, a read ends with the next header: the next batch may be cut off, and is then not needed.
+const LARGE_BATCH_BYTES: usize = 32 * 1024;
 
 thread_local! {
     /// A new buffer for each read would cost as much as the checksums. It goes with its thread, which ends when it is idle.
@@ -92,7 +93,7 @@ fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<
 /// Reads and verifies the first `len` planned bytes, and returns those to send. Blocks.
 fn verified(len: usize, check: RangeCheck) -> Result<FileRange, ColdReadError> {
     let range = check.cold_range(len);
-    let mut reading = Reading { range: &range, check, buffer: BUFFER.take(), filled: 0 };
+    let mut reading = Reading { range: &range, check, buffer: BUFFER.take(), held: 0..0 };
     let end = reading.read_and_check()?;
     reading.check_end(end)?;
     reading.check.verified_up_to(end);
@@ -110,48 +111,84 @@ struct Reading<'a> {
     range: &'a FileRange,
     check: RangeCheck,
     buffer: Vec<u8>,
-    /// How much of `buffer` the last read has filled.
-    filled: usize,
+    /// The part of the file that `buffer` begins with.
+    held: Range<u64>,
 }
 
 impl Reading<'_> {
-    /// Reads what lies in the range, and verifies its first batch and all that are whole. Answers where the last whole one ends.
+    /// Verifies the first batch of the range and all that are whole. Answers where the last whole one ends.
     fn read_and_check(&mut self) -> Result<u64, ColdReadError> {
-        let end = self.range.position + self.range.len as u64;
-        let mut position = self.range.position;
-        while position < end {
-            let step = ((end - position) as usize).min(STEP_BYTES);
-            self.fill(position, step)?;
-            let mut checked = 0;
-            while let Some(size) = self.buffer.get(checked..self.filled).and_then(batch_size) {
-                let from = position + checked as u64;
-                if from + size as u64 > end {
-                    if from > self.range.position {
-                        return Ok(from);
-                    }
-                    // A range may end within its first batch. A damaged length only looks like that.
-                    self.fill(from, size)?;
-                    return self.verify(0, size, from).map(|()| from);
-                }
-                if checked + size > self.filled {
-                    if checked > 0 {
-                        break;
-                    }
-                    self.fill(position, size)?;
-                }
-                self.verify(checked, size, from)?;
-                checked += size;
+        let (start, end) = (self.range.position, self.range.position + self.range.len as u64);
+        let mut position = start;
+        while end - position >= HEADER_BYTES_UP_TO_MAGIC as u64 {
+            let (size, is_message) = match size_at_start(self.bytes(position, HEADER_BYTES_UP_TO_MAGIC, end)?) {
+                Ok(size) => (size, false),
+                Err(BatchError::OldMagic { size_in_bytes, .. }) => (size_in_bytes, true),
+                Err(_) => return Err(self.corrupt(position, "what stands here is no batch")),
+            };
+            // A range may end within its first batch. A damaged length only looks like that.
+            let is_cut = position + size as u64 > end;
+            if is_cut && position > start {
+                break;
             }
-            if checked == 0 {
-                return if self.filled < HEADER_BYTES {
-                    Ok(position)
+
+            let (crc_is_valid, is_in_place) =
+                if is_message { self.check_message(position, size, end)? } else { self.check_batch(position, end)? };
+            let is_sound = crc_is_valid && is_in_place;
+            if !is_sound && !planted::is(Bug::SkipCrcOfColdReads) {
+                let reason = if crc_is_valid {
+                    "the batch has offsets that do not belong here"
                 } else {
-                    Err(self.corrupt(position, "what stands here is no batch"))
+                    "the batch does not match its checksum"
                 };
+                return Err(self.corrupt(position, reason));
             }
-            position += checked as u64;
+            if is_cut {
+                break;
+            }
+            position += size as u64;
         }
         Ok(position)
+    }
+
+    /// Whether a batch matches its checksum, and whether its offsets belong here. It is read in steps.
+    fn check_batch(&mut self, position: u64, range_end: u64) -> Result<(bool, bool), ColdReadError> {
+        let Ok(header) = BatchHeader::parse(self.bytes(position, BATCH_HEADER_BYTES, range_end)?) else {
+            return Ok((false, true));
+        };
+        let end = position + header.size_in_bytes() as u64;
+        let is_large = header.size_in_bytes() >= LARGE_BATCH_BYTES;
+        let limit = if is_large { range_end.min(end + BATCH_HEADER_BYTES as u64) } else { range_end };
+
+        let (mut crc, mut next) = (0, position + BYTES_BEFORE_CHECKSUMMED as u64);
+        while next < end {
+            let bytes = match self.bytes(next, 1, limit.max(end)) {
+                // The report names the batch, not the step.
+                Err(ColdReadError::Corrupt(damage)) => {
+                    return Err(ColdReadError::Corrupt(CorruptFile { position, ..damage }));
+                }
+                bytes => bytes?,
+            };
+            let len = bytes.len().min((end - next) as usize);
+            crc = checksum::append(crc, &bytes[..len]);
+            next += len as u64;
+        }
+        Ok((crc == header.crc, self.check.follows(&header)))
+    }
+
+    /// The same for a message of magic 0 or 1. It is read whole.
+    fn check_message(&mut self, position: u64, size: usize, range_end: u64) -> Result<(bool, bool), ColdReadError> {
+        let Ok(message) = MessageView::parse(self.bytes(position, size, range_end)?) else { return Ok((false, true)) };
+        let (crc_is_valid, offset) = (message.crc_is_valid(), message.offset());
+        Ok((crc_is_valid, self.check.follows_message(offset, size)))
+    }
+
+    /// At least `needed` bytes from `position` on. If they must be read, one step is read, but not beyond `limit`.
+    fn bytes(&mut self, position: u64, needed: usize, limit: u64) -> Result<&[u8], ColdReadError> {
+        if position < self.held.start || position + needed as u64 > self.held.end {
+            self.fill(position, (limit.saturating_sub(position) as usize).min(STEP_BYTES).max(needed))?;
+        }
+        Ok(&self.buffer[(position - self.held.start) as usize..(self.held.end - self.held.start) as usize])
     }
 
     fn check_end(&self, position: u64) -> Result<(), ColdReadError> {
@@ -173,7 +210,7 @@ impl Reading<'_> {
         let read = if is_large { source.read_exact_at(&mut [0], last) } else { Ok(()) };
         let read = read.and_then(|()| {
             self.buffer.resize(self.buffer.len().max(len), 0);
-            self.filled = len;
+            self.held = position..position + len as u64;
             source.read_exact_at(&mut self.buffer[..len], position)
         });
         read.map_err(|error| match error.kind() {
@@ -182,42 +219,8 @@ impl Reading<'_> {
         })
     }
 
-    /// Whether a whole batch, or message of an older magic, is the one that was written here.
-    fn verify(&mut self, from: usize, size: usize, position: u64) -> Result<(), ColdReadError> {
-        let bytes = self.buffer.get(from..from + size).unwrap_or_default();
-        let (crc_is_valid, is_in_place) = match bytes.get(MAGIC_OFFSET) {
-            Some(0 | 1) => match MessageView::parse(bytes) {
-                Ok(message) => (message.crc_is_valid(), self.check.follows_message(message.offset(), size)),
-                Err(_) => (false, true),
-            },
-            _ => match BatchView::parse(bytes) {
-                Ok(batch) => (batch.crc_is_valid(), self.check.follows(batch.header())),
-                Err(_) => (false, true),
-            },
-        };
-        if planted::is(Bug::SkipCrcOfColdReads) || (crc_is_valid && is_in_place) {
-            return Ok(());
-        }
-        let reason = if crc_is_valid {
-            "the batch has offsets that do not belong here"
-        } else {
-            "the batch does not match its checksum"
-        };
-        Err(self.corrupt(position, reason))
-    }
-
     fn corrupt(&self, position: u64, reason: &str) -> ColdReadError {
         ColdReadError::Corrupt(CorruptFile { path: self.check.path(), position, reason: reason.to_owned() })
-    }
-}
-
-fn batch_size(bytes: &[u8]) -> Option<usize> {
-    if bytes.len() < HEADER_BYTES {
-        return None;
-    }
-    match size_at_start(bytes) {
-        Ok(size) | Err(BatchError::OldMagic { size_in_bytes: size, .. }) => Some(size),
-        Err(_) => None,
     }
 }
 
@@ -358,7 +361,7 @@ mod tests {
         for max_bytes in 0..400 {
             let (range, check) = plan(&open(&disk), 0, max_bytes);
             let sent = verified(range.len, check.clone()).unwrap();
-            let mut whole = Reading { range: &sent, check, buffer: Vec::new(), filled: 0 };
+            let mut whole = Reading { range: &sent, check, buffer: Vec::new(), held: 0..0 };
             assert_eq!(whole.read_and_check().unwrap(), sent.len as u64, "only whole batches of {max_bytes} bytes");
         }
     }
@@ -426,5 +429,25 @@ mod tests {
         assert_eq!(copy(overtaken), None);
         log.append_as_follower(&batch(2, 9), 0).unwrap();
         assert_eq!(copy(plan(&log, 2, 1_000)), Some(batch(2, 9).to_vec()));
+    }
+
+    #[test]
+    fn large_batches_are_verified_in_steps_and_a_cut_one_is_not_read() {
+        let (disk, path) = (SimDisk::new(1), PathBuf::from("/data/topic-0/00000000000000000000.log"));
+        let mut log = open(&disk);
+        let batches = [batch(0, 5), batch(1, 2 * STEP_BYTES), batch(2, 2 * STEP_BYTES)];
+        let (sound, whole) = (batches.concat(), batches[0].len() + batches[1].len());
+        log.append_as_follower(&sound, 0).unwrap();
+
+        let ((range, check), before) = (plan(&log, 0, sound.len() - 1), disk.bytes_read());
+        assert_eq!(verified(range.len, check).unwrap().len, whole);
+        assert_eq!(disk.bytes_read() - before, (whole + BATCH_HEADER_BYTES) as u64);
+
+        for position in [batches[0].len() + BYTES_BEFORE_CHECKSUMMED, STEP_BYTES - 1, STEP_BYTES, whole - 1] {
+            let mut damaged = sound.clone();
+            damaged[position] ^= 1;
+            disk.set_bytes(&path, &damaged);
+            assert!(!is_served(&log, 0, sound.len()), "byte {position}");
+        }
     }
 }
