@@ -204,6 +204,10 @@ impl Reading<'_> {
 
     /// Reads `len` bytes; nothing is allocated for a length that the file cannot hold.
     fn fill(&mut self, position: u64, len: usize) -> Result<(), ColdReadError> {
+        // A thread that serves clients may be waiting for this processor.
+        if !self.held.is_empty() {
+            std::thread::yield_now();
+        }
         let last = position + (len as u64).saturating_sub(1);
         let source = &self.range.source;
         let is_large = len > STEP_BYTES;
