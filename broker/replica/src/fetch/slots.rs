@@ -113,8 +113,10 @@ pub struct Viewer {
     pub replica_id: i32,
     /// Whose records.
     pub isolation: Isolation,
-    /// Whether followers may serve it.
-    pub reads_followers: bool,
+    /// The version of the request. A partition has one slot by name and one by id, and reports to only one of them.
+    pub version: i16,
+    /// The client's rack.
+    pub rack: Arc<str>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

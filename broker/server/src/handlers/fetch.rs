@@ -130,7 +130,8 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         host: context.connection.peer.ip(),
         replica_id: request.replica.id,
         isolation,
-        reads_followers: context.version >= RACK,
+        version: context.version,
+        rack: Arc::clone(&request.rack_id),
     });
 
     let quotas = ConsumerQuotas::of(context).filter(|_| !is_replica);

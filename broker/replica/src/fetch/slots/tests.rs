@@ -98,7 +98,14 @@ fn new_metadata_another_viewer_and_time_make_all_due() {
     assert_eq!(plan(&mut slots, (1, 0), Some(END)), [0, 1], "the clock was set back");
     for (host, planned) in [([10, 0, 0, 1], 2), ([10, 0, 0, 1], 0), ([10, 0, 0, 2], 2)] {
         let (principal, isolation) = (Principal::anonymous(), Isolation::ReadUncommitted);
-        slots.set_viewer(Viewer { principal, host: host.into(), replica_id: -1, isolation, reads_followers: true });
+        slots.set_viewer(Viewer {
+            principal,
+            host: host.into(),
+            replica_id: -1,
+            isolation,
+            version: 12,
+            rack: Arc::default(),
+        });
         assert_eq!(plan(&mut slots, (1, 0), Some(END)).len(), planned);
     }
 }
