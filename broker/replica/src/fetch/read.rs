@@ -192,8 +192,10 @@ impl Read<'_> {
         while let Some(until) = deadline
             && let Some(missing) = self.missing(&rows, slots.len())
         {
-            slots.waiter.expect(0, missing);
-            if timeout_at(until, slots.waiter.woken()).await.is_err() {
+            slots.waiter.expect(self.enough_bytes(), missing);
+            // Busy partitions may wake it before each wait. It must still yield, and end in time.
+            tokio::task::consume_budget().await;
+            if timeout_at(until, slots.waiter.woken()).await.is_err() || Instant::now() >= until {
                 deadline = None;
             }
             rows = self.plan_due(slots, Pass::AfterWait);
@@ -214,7 +216,7 @@ impl Read<'_> {
     /// Waits for records behind those of the last plan, or whatever else the reader must hear of.
     pub async fn more(&self, slots: &Slots) {
         let Some(deadline) = self.wait.deadline else { return };
-        slots.waiter.expect(0, 1);
+        slots.waiter.expect(self.enough_bytes(), 1);
         // Whether woken or late: the caller reads again.
         let _ = timeout_at(deadline, slots.waiter.woken()).await;
     }
@@ -235,6 +237,7 @@ impl Read<'_> {
     /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
     fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<Row> {
         let (mut room, mut rows) = (self.room(), Vec::new());
+        slots.waiter.set_count(self.enough_bytes());
         let due = slots.take_due(self.host.metadata_offset(), room.now);
         if due.is_empty() {
             return rows;
@@ -294,6 +297,11 @@ impl Read<'_> {
         row
     }
 
+    /// The bytes that end the wait.
+    fn enough_bytes(&self) -> i64 {
+        i64::from(self.min_bytes.min(self.max_bytes))
+    }
+
     fn room(&self) -> Room {
         Room { now: self.host.now(), bytes: self.max_bytes, is_empty: true }
     }
@@ -320,7 +328,7 @@ impl Read<'_> {
     fn missing(&self, rows: &[Row], partitions: usize) -> Option<i64> {
         // No record of another partition waits for a download.
         let awaits_download = self.download_wait(rows).is_some();
-        let min_bytes = if awaits_download { 1 } else { i64::from(self.min_bytes.min(self.max_bytes)) };
+        let min_bytes = if awaits_download { 1 } else { self.enough_bytes() };
         let bytes: usize = rows.iter().map(Row::planned_bytes).sum();
         let is_any_known = partitions > rows.len() || rows.iter().any(Row::is_known);
         if bytes as i64 >= min_bytes || !is_any_known || rows.iter().any(Row::has_news) {

@@ -45,9 +45,13 @@ impl FetchWaiter {
         self.woken.notified().await;
     }
 
-    /// Sets the count to 0, and takes the changed slots. They must be watched again.
+    /// Sets the count before a read. Fewer bytes than that do not wake the waiter during the read.
+    pub(crate) fn set_count(&self, bytes: i64) {
+        self.missing_bytes.store(bytes, Ordering::Release);
+    }
+
+    /// Takes the changed slots. They must be watched again.
     pub(crate) fn take_changed(&self) -> Vec<usize> {
-        self.missing_bytes.store(0, Ordering::Release);
         std::mem::take(&mut self.changed.lock())
     }
 
@@ -57,9 +61,10 @@ impl FetchWaiter {
 
     /// Returns whether it still misses bytes.
     fn arrived(&self, bytes: impl FnOnce() -> i64) -> bool {
-        // Most fetches wait for any byte at all.
-        let bytes = if self.count() <= 1 { 1 } else { bytes() };
-        self.missing_bytes.fetch_sub(bytes, Ordering::AcqRel) > bytes
+        // Most fetches wait for any byte at all. Bytes that are not counted always wake: the count may be rising.
+        let takes_any = self.count() <= 1;
+        let bytes = if takes_any { 1 } else { bytes() };
+        self.missing_bytes.fetch_sub(bytes, Ordering::AcqRel) > bytes && !takes_any
     }
 }
 
@@ -168,6 +173,7 @@ mod tests {
         waiters.arrived(|| 10);
         waiters.arrived(|| 10);
         assert_eq!((waiter.count(), waiter.take_changed()), (80, vec![7]));
+        waiter.set_count(0);
         waiters.watch(&waiter, 7);
         waiters.arrived(|| 10);
         assert!(waiters.waiting.lock().is_empty() && waiter.has_changed(7));
