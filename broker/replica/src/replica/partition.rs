@@ -549,13 +549,18 @@ impl Partition {
         if now.cleaned_everywhere != before.cleaned_everywhere {
             self.followers.on_offsets_moved(self);
         }
+
+        let stable = self.reader.last_stable_offset(now.high_watermark);
+        let stable_before = self.told_stable_offset.swap(stable, Ordering::Relaxed);
         if is_same_term && now.high_watermark == before.high_watermark {
+            // The log may hear of a high watermark after it is published, and a truncation rebuilds the transactions.
+            if stable != stable_before {
+                self.fetch_waiters.wake_all();
+            }
             return;
         }
 
         self.directory().note_moved();
-        let stable = self.reader.last_stable_offset(now.high_watermark);
-        let stable_before = self.told_stable_offset.swap(stable, Ordering::Relaxed);
         if !is_same_term || now.high_watermark < before.high_watermark {
             self.fetch_waiters.wake_all();
         } else {
