@@ -16,6 +16,7 @@ mod config;
 mod coordinator_runtime;
 mod disk_trouble;
 mod dynamic_cluster;
+mod fetch_sessions;
 mod invariants;
 mod mirrored_partitions;
 mod moves;

@@ -26,17 +26,17 @@ use uuid::Uuid;
 
 use crate::client::PATIENCE;
 
-const NOW: i64 = 1_000;
+pub(crate) const NOW: i64 = 1_000;
 /// This broker, and another one.
-const LOCAL: i32 = 1;
-const OTHER: i32 = 2;
+pub(crate) const LOCAL: i32 = 1;
+pub(crate) const OTHER: i32 = 2;
 
 /// Partition 0 of a topic on a disk that outlives it.
-struct Fixture {
+pub(crate) struct Fixture {
     disk: SimDisk,
     directories: Directories,
-    host: Arc<Host>,
-    partition: Arc<Partition>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) partition: Arc<Partition>,
 }
 
 impl Drop for Fixture {
@@ -60,7 +60,7 @@ fn load(flush_messages: i64) -> LoadLog {
 }
 
 impl Fixture {
-    fn new(flush_messages: i64) -> Self {
+    pub(crate) fn new(flush_messages: i64) -> Self {
         Self::open(SimDisk::new(1), flush_messages)
     }
 
@@ -80,7 +80,7 @@ impl Fixture {
 }
 
 /// The metadata names a leader; these replicas are in sync.
-fn elect(partition: &Arc<Partition>, leader: i32, leader_epoch: i32, isr: &[i32]) {
+pub(crate) fn elect(partition: &Arc<Partition>, leader: i32, leader_epoch: i32, isr: &[i32]) {
     let registration = PartitionRegistration {
         replicas: vec![LOCAL, OTHER],
         directories: vec![Uuid::nil(); 2],
@@ -97,14 +97,14 @@ fn elect(partition: &Arc<Partition>, leader: i32, leader_epoch: i32, isr: &[i32]
     partition.follow_metadata(&registration, &MetadataImage::default()).unwrap();
 }
 
-fn batch(value: &str) -> BytesMut {
+pub(crate) fn batch(value: &str) -> BytesMut {
     let mut builder = BatchBuilder::new();
     builder.append(NOW, None, Some(value.as_bytes()), []);
     builder.build().unwrap()
 }
 
 /// Runs a future that at most waits for the append lock. Without a runtime, which would forbid partitions to block.
-fn run<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     let (mut future, give_up) = (std::pin::pin!(future), Instant::now() + PATIENCE);
     loop {
         if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -115,7 +115,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-fn append(partition: &Arc<Partition>, value: &str, acks: i16) -> Appended {
+pub(crate) fn append(partition: &Arc<Partition>, value: &str, acks: i16) -> Appended {
     run(partition.append(batch(value), AppendOrigin::Client, acks, NOW)).unwrap()
 }
 
