@@ -117,7 +117,7 @@ async fn fetch_all(consumers: &mut [Consumer<'_>], max_wait_ms: i32) -> Vec<Opti
     join_all(consumers.iter_mut().map(|consumer| consumer.fetch(max_wait_ms))).await
 }
 
-/// Makes a change while the consumers wait without a deadline, and returns their rows.
+/// Makes a change while each consumer has a Fetch waiting, and returns the partitions of the answers.
 async fn fetch_during(consumers: &mut [Consumer<'_>], change: impl FnOnce()) -> Vec<Option<Row>> {
     let mut waiting = Box::pin(fetch_all(consumers, i32::MAX));
     assert_eq!(poll_immediate(&mut waiting).await, None);

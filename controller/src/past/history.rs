@@ -1,4 +1,4 @@
-//! Whether this node's metadata log and another's have the same past.
+//! Checks that two nodes agree on the committed entries of the metadata log.
 //!
 //! Raft assumes that committed entries stay, and that an id names one entry. Controllers that were restored from a backup break
 //! both: they lack entries, and write others under the same ids. So a broker shows the end of its log whenever it connects.
@@ -103,7 +103,7 @@ impl History {
         shown.is_some_and(|shown| self.view().is_some_and(|log| !shown.fits(&log)))
     }
 
-    /// Whether a leader of `term` that has the entries `ids` lacks what is committed here.
+    /// Whether the leader of `term`, which has sent `ids`, lacks entries that this node has committed.
     pub(crate) fn is_lacked_by(&self, term: u64, ids: impl Iterator<Item = LogId>) -> bool {
         self.view().is_some_and(|log| lacks_committed(&log, term, ids))
     }

@@ -28,8 +28,8 @@ pub fn survey(bytes: &[u8], count: i32) -> Option<Survey> {
 
 /// The computed checksum of an uncompressed batch, and the survey of its records. The checksum also covers a broken batch.
 ///
-/// The walk finds each record from the length of the one before, so it waits for every cache miss. The checksum reads in
-/// sequence, and brings each block into the cache for it.
+/// The checksum reads a block first, which loads it into the processor's cache. The records of that block are checked next.
+/// Alone, that check would wait for memory, because each record's position depends on the record before it.
 pub fn checksum_and_survey(batch: &BatchView<'_>) -> (u32, Option<Survey>) {
     let (mut crc, mut unread) = (0, batch.checksummed_bytes());
     let mut walk = Some(Walk::new(batch.record_bytes()));

@@ -242,7 +242,7 @@ impl Slots {
             }
         }
         let has_moved = std::mem::replace(&mut slot.wanted.position, position) != position;
-        // A partition that returns to a session gets a row.
+        // If the consumer adds a partition to its session again, the next answer includes it.
         if has_moved || slot.state == State::Unplanned || slot.told.is_none() {
             self.mark(index);
         }

@@ -2,7 +2,7 @@
 //! something else happened that the client must hear of, or the deadline passes. No polling interval.
 //!
 //! A partition tells its waiters how many bytes became readable; only the one whose count is reached wakes. A waiter that
-//! is woken leaves the list. One that watches a partition also learns that it was this one.
+//! is woken leaves the list. A session also learns which of its partitions has changed.
 //! Source: `kafka.server.DelayedFetch`.
 
 use std::cell::LazyCell;
