@@ -60,8 +60,9 @@ impl Deciding {
                 kraft_refusal: self.kraft_refusal.as_deref(),
                 controller_versions: &self.controller_versions,
             };
+            let is_heartbeat = matches!(request.operation, Operation::BrokerHeartbeat { .. });
             let decision = self.mutation_quotas.lock().decide(&context, request.operation);
-            batch.add(decision, request.answer);
+            batch.add(decision, request.answer, is_heartbeat);
         }
         (batch, requests)
     }
@@ -92,10 +93,11 @@ impl Batch {
         Self { image: applied.clone(), term, records: Vec::new(), answers: Vec::new() }
     }
 
-    fn add(&mut self, decision: Decision, to: Answer) {
+    /// Only a heartbeat is answered on the lease alone. Other answers wait until a majority has confirmed the leader.
+    fn add(&mut self, decision: Decision, to: Answer, is_heartbeat: bool) {
         let Decision { records, response } = decision;
         if records.is_empty() {
-            if self.records.is_empty() {
+            if self.records.is_empty() && is_heartbeat {
                 // It says nothing that is not applied already.
                 answer(to, Ok(Submitted { response, offset: self.image.offset }));
             } else {

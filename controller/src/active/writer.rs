@@ -371,12 +371,23 @@ impl Writer {
         };
         let (records, answers) = batch.into_parts();
         if records.is_empty() {
-            return;
+            return self.answer_without_records(Answers(answers)).await;
         }
         match self.propose_batch(term, records).await {
             Ok(offset) => self.spread.answer(self.node.living_others(), offset, Answers(answers)),
             error => Answers(answers).send(&error),
         }
+    }
+
+    /// "Nothing to change" is true only if this node still leads. Its lease does not prove that: voters that take it for dead elect
+    /// another leader at once.
+    async fn answer_without_records(&self, answers: Answers) {
+        if answers.0.is_empty() {
+            return;
+        }
+        let offset = self.published.image().offset;
+        let leads = planted::is(Bug::AnswerWithoutQuorum) || self.node.confirms_leadership().await;
+        answers.send(&if leads { Ok(offset) } else { Err(SubmitError::NotController { leader: None }) });
     }
 
     /// The requests that wait, without those that must not be decided any more.

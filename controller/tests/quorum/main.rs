@@ -141,12 +141,16 @@ async fn broker_at(controller: &Controller, id: i32, ports: Vec<u16>) {
     submit(controller, Operation::BrokerHeartbeat { version: 1, request }).await;
 }
 
-async fn create_topic(controller: &Controller, name: &str) {
+fn topic_request(name: &str) -> CreateTopicsRequest {
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_string(name.to_owned())))
         .with_num_partitions(1)
         .with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]);
+    CreateTopicsRequest::default().with_topics(vec![topic])
+}
+
+async fn create_topic(controller: &Controller, name: &str) {
+    let request = topic_request(name);
     let Response::CreateTopics(response) = submit(controller, Operation::CreateTopics { version: 7, request }).await
     else {
         panic!("wrong answer")
@@ -393,6 +397,21 @@ async fn a_broker_whose_process_has_ended_is_fenced_at_once() {
         wait_for(|| !controllers[0].image().brokers.is_unfenced(ended as i32 + 1)).await;
         assert_eq!(controllers[0].image().brokers.alive().count(), 2, "the others live");
     }
+}
+
+/// The other voters may have elected a successor and created the topic, although the lease of this leader still runs.
+#[tokio::test]
+async fn a_leader_that_no_majority_confirms_validates_nothing() {
+    let mut controllers = Nodes::new(3).start_all().await;
+    broker(&controllers[0], ELSEWHERE).await;
+    let request = topic_request("new").with_validate_only(true);
+    let validation = Operation::CreateTopics { version: 7, request };
+    submit(&controllers[0], validation.clone()).await;
+
+    let leader = controllers.remove(leader_of(&controllers));
+    futures_util::future::join_all(controllers.into_iter().map(end)).await;
+    let answer = leader.submit(validation, Instant::now() + Duration::from_secs(1)).await;
+    assert!(matches!(answer, Err(SubmitError::TimedOut | SubmitError::NotController { .. })), "{answer:?}");
 }
 
 /// Stops a node with all its connections, some of which live as long as the handle.

@@ -20,7 +20,7 @@ struct Planted {
 }
 
 const BUGS: [Planted; 25] = [
-    Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 6, words: "" },
+    Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 12, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 14, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 44, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 6, words: "no progress" },
@@ -42,14 +42,14 @@ const BUGS: [Planted; 25] = [
     Planted {
         bug: "ForgetHighWatermark",
         kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
-        seed: 71,
+        seed: 72,
         words: "fall on broker",
     },
     Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
     Planted {
         bug: "CallGapsDamage",
         kinds: &[Kind::Compaction, Kind::Policies, Kind::Reassignments],
-        seed: 11,
+        seed: 19,
         words: "transactions-",
     },
     Planted { bug: "OverflowSegment", kinds: &[Kind::OldLogs], seed: 1, words: "overflows" },
@@ -61,14 +61,14 @@ const BUGS: [Planted; 25] = [
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 22, words: "comes again" },
-    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 122, words: "comes again" },
-    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 57, words: "the last copy" },
+    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 143, words: "comes again" },
+    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 99, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 5, words: "a consumer at" },
-    Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 5, words: "loses its records" },
-    Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 13, words: "the last copy" },
-    Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 6, words: "the last copy" },
+    Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 9, words: "loses its records" },
+    Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 24, words: "the last copy" },
+    Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 12, words: "the last copy" },
     Planted { bug: "AcceptAnyStore", kinds: &[Kind::Tiering, Kind::StoreAccidents], seed: 0, words: "and gone" },
-    Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 10, words: "keeps tiered" },
+    Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 12, words: "keeps tiered" },
     Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
 ];
 
