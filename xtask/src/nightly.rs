@@ -53,6 +53,8 @@ const SIMULATIONS: [(&str, &str); 3] =
 pub(crate) fn run() -> Outcome<bool> {
     let mut gate = Gate::default();
     if let Some(mut built) = tools_and_programs(&mut gate)? {
+        // First, because new seeds are the likeliest to find a fault.
+        simulate_new_seeds(&mut gate, &built)?;
         // They run for half an hour, and mostly wait.
         let kafka_tests = Background::with_usual_priority(vec![kafka_tests(&built)?]);
         let computations = run_gate(&mut gate, &mut built)?;
@@ -74,6 +76,19 @@ pub(crate) fn run() -> Outcome<bool> {
         arm64::run(&mut gate, &built.program("compat")?, &binaries)?;
     }
     Ok(gate.finish(nothing_may_be_skipped()))
+}
+
+fn simulate_new_seeds(gate: &mut Gate, built: &Built) -> Outcome {
+    let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
+    let mut runs = Vec::new();
+    for (program, arguments) in SIMULATIONS {
+        let mut command = Command::new(built.program(program)?);
+        command.args(arguments.split(' ')).args(["--seed", &seed]);
+        runs.push(job(&format!("{program} {arguments} from the seed {seed}"), command));
+    }
+    gate.section("simulations with new seeds");
+    gate.tests_side_by_side(runs, 3, Entry::Test);
+    Ok(())
 }
 
 fn kafka_tests(built: &Built) -> Outcome<Job> {
@@ -122,17 +137,9 @@ fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     let jobs = |list: &[&str]| -> Vec<Job> {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()
     };
-    let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
-    let mut runs = Vec::new();
-    for (program, arguments) in SIMULATIONS {
-        let mut command = Command::new(built.program(program)?);
-        command.args(arguments.split(' ')).args(["--seed", &seed]);
-        runs.push(job(&format!("{program} {arguments} from the seed {seed}"), command));
-    }
-    runs.extend(jobs(&CLUSTERS));
 
-    gate.section("long simulations, and long runs on clusters");
-    gate.tests_side_by_side(runs, 3, Entry::Test);
+    gate.section("long runs on clusters");
+    gate.tests_side_by_side(jobs(&CLUSTERS), 3, Entry::Test);
     gate.section("long runs with crashes and disk trouble");
     gate.tests_side_by_side(jobs(&DISKS), 3, Entry::Test);
     Ok(())
