@@ -3,7 +3,8 @@
 //! Requests wait in a bounded queue. While this node leads, the writer takes all that wait, decides one after the other on the applied image plus the
 //! records of those before it, proposes the records as one bounded entry fenced by the term, waits until it is applied, and answers. One batch is in
 //! flight, so every decision stands on everything that was decided before. An error discards the batch: nobody is told a success, and whether the entry
-//! became true is unknown. A decision without records behind none with records is answered at once. While another node leads, requests go there.
+//! became true is unknown. A batch without records is answered when a majority has confirmed the leader; a heartbeat does not wait for that.
+//! While another node leads, requests go there.
 
 use std::{
     collections::{BTreeMap, VecDeque},

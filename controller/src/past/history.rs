@@ -67,9 +67,8 @@ impl LogEnd {
 fn lacks_committed(log: &View, term: u64, mut ids: impl Iterator<Item = LogId>) -> bool {
     let is_deposed = log.marks.vote.is_some_and(|vote| term < vote.term);
     let Some(committed) = log.marks.committed.max(log.marks.purged).filter(|_| !is_deposed) else { return false };
-    ids.any(
-        |id| if id.index == committed.index { id != committed } else { id.index < committed.index && id > committed },
-    )
+    // In one log, ids are in the order of their indexes.
+    ids.any(|id| id.cmp(&committed) != id.index.cmp(&committed.index))
 }
 
 fn checksum(entry: &Entry) -> u32 {
@@ -158,6 +157,7 @@ mod tests {
         let lacks = |leader, term, index| lacks_committed(&own, leader, [LogId { term, index }].into_iter());
         assert!(lacks(5, 5, 1) && lacks(5, 5, 2) && lacks(5, 1, 2));
         assert!(!lacks(5, 1, 0) && !lacks(5, 3, 1) && !lacks(5, 3, 2));
+        assert!(lacks(5, 2, 9), "a snapshot that ends in an earlier term");
         assert!(!lacks(5, 5, 3), "that entry was not committed");
         assert!(!lacks(4, 4, 1), "a deposed leader");
     }

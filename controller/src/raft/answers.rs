@@ -219,8 +219,9 @@ fn contradicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>
     }
     if node.peers.is_news(leader.node.id, REASON) {
         tracing::error!(
-            "This node does not follow controller {}: {REASON}. An older copy of a disk has probably voted. Run \"milena storage \
-             recover --join\" on this node: it keeps the old metadata log aside",
+            "This node does not follow controller {}: {REASON}. An older copy of a disk has probably voted. If a majority of the \
+             controllers runs without this node, run \"milena storage recover --join\" here. Otherwise see \"Backups and copies \
+             of a disk\" in docs/recovery.md",
             leader.node.id
         );
     }
@@ -247,6 +248,9 @@ async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) 
         Err(error) => return refused(error),
     };
     if let Some(refusal) = unreadable(node, vote, snapshot.records.iter()) {
+        return refusal;
+    }
+    if let Some(refusal) = contradicting(node, vote, std::iter::once(last)) {
         return refusal;
     }
     if !node.snapshots.receive(&snapshot).await {
