@@ -150,7 +150,7 @@ impl Row {
         Some(Offsets { high_watermark, last_stable: last_stable_offset, log_start: log_start_offset })
     }
 
-    /// Whether the plan holds until the partition reports a change. Above the high watermark, a truncation would not report one.
+    /// Whether the consumer is at the end. An offset above the high watermark does not count: a truncation there wakes nobody.
     fn is_at_end(&self, isolation: Isolation) -> bool {
         self.outcome.as_ref().is_ok_and(|fetched| {
             matches!(fetched.found, Found::Nothing)
@@ -278,7 +278,7 @@ impl Read<'_> {
         for ((slot, offsets), found) in quiet.into_iter().zip(found) {
             let row = self.row(slot, slots.wanted(slot), found, &mut room);
             let diverges = matches!(row.outcome, Ok(Fetched { found: Found::Diverging(_), .. }));
-            // In this order: a change is reported before its locks are released.
+            // Wait for the partition's locks first: by then it has reported any change.
             let holds = (row.offsets() == Some(offsets) && !diverges)
                 || row.partition.as_ref().is_some_and(|partition| partition.may_report_later())
                 || slots.waiter.has_changed(slot)

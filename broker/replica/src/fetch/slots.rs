@@ -37,7 +37,7 @@ pub enum TopicKey {
 }
 
 impl Hash for TopicKey {
-    /// Of a name that no topic can have only the beginning counts, so that a partition costs no more than its own bytes.
+    /// Hashes only as many bytes as a topic's name can have, so that an overlong name stays cheap.
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
             TopicKey::Name(name) => {
@@ -113,7 +113,7 @@ pub struct Viewer {
     pub replica_id: i32,
     /// Whose records.
     pub isolation: Isolation,
-    /// The version of the request. A partition has one slot by name and one by id, and reports to only one of them.
+    /// The version of the request. Another version may name topics differently, so all partitions are planned again.
     pub version: i16,
     /// The client's rack.
     pub rack: Arc<str>,
@@ -139,7 +139,7 @@ struct Slot {
     told: Option<(Offset, Offset)>,
     /// Whether its last plan found the partition in the metadata.
     is_known: bool,
-    /// The difference to `Slots::fetches` is the number of its reads that the metrics still lack.
+    /// `Slots::fetches - counted` reads are not in the metrics yet.
     counted: i64,
 }
 

@@ -61,7 +61,7 @@ impl FetchWaiter {
 
     /// Returns whether it still misses bytes.
     fn arrived(&self, bytes: impl FnOnce() -> i64) -> bool {
-        // Most fetches wait for any byte at all. Bytes that are not counted always wake: the count may be rising.
+        // If any byte is enough, wake without counting. Most fetches are like that.
         let takes_any = self.count() <= 1;
         let bytes = if takes_any { 1 } else { bytes() };
         self.missing_bytes.fetch_sub(bytes, Ordering::AcqRel) > bytes && !takes_any

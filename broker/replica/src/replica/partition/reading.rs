@@ -235,7 +235,7 @@ impl Partition {
         })
     }
 
-    /// The bytes between two offsets. If only the device can tell, more than any fetch waits for.
+    /// The bytes between two offsets. Returns `i32::MAX` if counting them would need the disk.
     pub(super) fn bytes_at_most(&self, from: Offset, to: Offset) -> i64 {
         without_waiting(|| self.reader.bytes_between(from, to)).map_or(i64::from(i32::MAX), |bytes| bytes as i64)
     }
