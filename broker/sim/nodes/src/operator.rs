@@ -206,7 +206,12 @@ impl Operator {
                     let machine = self.cluster.machine(*id);
                     machine.node().is_some() && files::partition_dirs(&machine.disk(), &topic.name, *index).is_empty()
                 };
-                if !partition.replicas.iter().all(has_lost) {
+                // A replica that lost its log while another one was in sync has an empty log by now.
+                let is_empty = |id: &i32| {
+                    self.cluster.replica(*id, &topic.name, *index).is_some_and(|it| it.reader().log_end_offset() == 0)
+                };
+                let replicas = &partition.replicas;
+                if !replicas.iter().any(has_lost) || !replicas.iter().all(|id| has_lost(id) || is_empty(id)) {
                     continue;
                 }
                 elect_uncleanly(&mut self.client, &topic.name, *index).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::node::Machine;
 use crate::produce::{self, PARTITIONS, TOPIC};
 use crate::trouble::Trouble;
 use crate::{process, topics};
@@ -31,7 +32,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             if !is_formed && Trouble::Down(machine.id).is_present() {
                 late.insert(machine.id);
             }
-            let is_member = machine.has_served() || !(is_formed || late.contains(&machine.id));
+            let is_member = if machine.has_served() {
+                !awaits_admission(machine)
+            } else {
+                !(is_formed || late.contains(&machine.id))
+            };
             if is_member && machine.is_well() && voters.as_ref().is_some_and(|voters| voters.contains(&machine.id)) {
                 well_since.entry(machine.id).or_insert(now);
             } else {
@@ -55,6 +60,14 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             "no progress: no record was acknowledged for {patience:?}, and these voters are well: {well_since:?}"
         );
     }
+}
+
+/// A node that is only a controller serves at once with an empty disk. It votes when a leader has put it in its old disk's place.
+fn awaits_admission(machine: &Machine) -> bool {
+    machine.node().is_some_and(|node| {
+        let quorum = node.controller.quorum();
+        quorum.voters.iter().chain(&quorum.observers).filter(|member| member.node.id == machine.id).count() != 1
+    })
 }
 
 /// Whether each partition has two in-sync replicas that are well, and all other nodes are well or do not run. A node that
