@@ -108,7 +108,7 @@ metrics! {
         "Partitions whose records were invalid, out of sequence or short of replicas.";
     FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalFetchRequestsPerSec" "Count")
-        "Partitions in Fetch requests.";
+        "Partitions in Fetch requests. One without records is counted up to 5 seconds late, or not at all if its session ends.";
     FAILED_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedFetchRequestsPerSec" "Count")
         "Partitions whose storage failed in a Fetch.";
