@@ -223,8 +223,15 @@ public final class KafkaClusterTestKit implements AutoCloseable {
         throw Case.giveUp(Case.Obstacle.INSIDE, "raftManagers");
     }
 
-    public Controller waitForActiveController() {
-        return controllers.firstEntry().getValue().controller();
+    /** Asks all running controllers: an admin client that hears of a stopped one as the active one keeps trying it. */
+    public Controller waitForActiveController() throws Exception {
+        int active = controllers.firstKey();
+        for (int id : controllers.keySet()) {
+            if (nodes.get(id).isAlive()) {
+                active = nodes.get(id).awaitActiveController();
+            }
+        }
+        return controllers.get(active).controller();
     }
 
     public TestKitNodes nodes() {

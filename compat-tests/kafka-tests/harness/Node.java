@@ -102,7 +102,8 @@ public final class Node {
         return process != null;
     }
 
-    boolean isAlive() {
+    /** Whether its process runs. */
+    public boolean isAlive() {
         return process != null && process.isAlive();
     }
 
@@ -177,6 +178,18 @@ public final class Node {
             }
         }
         throw new IllegalStateException("node " + keys.get("node.id") + " is not ready after a minute");
+    }
+
+    /** Waits until this controller names a running one as the active controller, and returns that one's id. */
+    public int awaitActiveController() throws Exception {
+        long deadline = System.nanoTime() + TimeUnit.MINUTES.toNanos(1);
+        for (; System.nanoTime() < deadline; Thread.sleep(25)) {
+            int id = observer.activeController();
+            if (cluster.stream().anyMatch(node -> node.isAlive() && node.config().nodeId() == id)) {
+                return id;
+            }
+        }
+        throw new IllegalStateException("node " + keys.get("node.id") + " knows no active controller after a minute");
     }
 
     private boolean isReady(int count) throws Exception {

@@ -15,11 +15,16 @@ import java.util.concurrent.ExecutionException;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.EndpointType;
+import org.apache.kafka.common.message.DescribeClusterRequestData;
 import org.apache.kafka.common.message.MetadataResponseData.MetadataResponsePartition;
 import org.apache.kafka.common.message.MetadataResponseData.MetadataResponseTopic;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.AbstractResponse;
+import org.apache.kafka.common.requests.DescribeClusterRequest;
+import org.apache.kafka.common.requests.DescribeClusterResponse;
 import org.apache.kafka.common.requests.MetadataRequest;
 import org.apache.kafka.common.requests.MetadataResponse;
 import org.apache.kafka.common.requests.RequestHeader;
@@ -107,7 +112,19 @@ final class Observer {
     }
 
     private MetadataResponse metadata(List<String> topics) throws IOException {
-        MetadataRequest request = new MetadataRequest.Builder(topics, false).build((short) 12);
+        return (MetadataResponse) ask(new MetadataRequest.Builder(topics, false).build((short) 12));
+    }
+
+    /** The id of the active controller as this controller knows it, or -1. */
+    int activeController() throws Exception {
+        if (!protocol().equals("PLAINTEXT")) {
+            return admin().describeMetadataQuorum().quorumInfo().get().leaderId();
+        }
+        var asked = new DescribeClusterRequestData().setEndpointType(EndpointType.CONTROLLER.id());
+        return ((DescribeClusterResponse) ask(new DescribeClusterRequest(asked, (short) 1))).data().controllerId();
+    }
+
+    private AbstractResponse ask(AbstractRequest request) throws IOException {
         RequestHeader header = new RequestHeader(request.apiKey(), request.version(), "harness", 1);
         ByteBuffer body = request.serializeWithHeader(header);
         ByteBuffer frame = ByteBuffer.allocate(Integer.BYTES + body.remaining()).putInt(body.remaining()).put(body);
@@ -116,7 +133,7 @@ final class Observer {
             socket.getOutputStream().write(frame.array());
             DataInputStream in = new DataInputStream(socket.getInputStream());
             ByteBuffer answer = ByteBuffer.wrap(in.readNBytes(in.readInt()));
-            return (MetadataResponse) AbstractResponse.parseResponse(answer, header);
+            return AbstractResponse.parseResponse(answer, header);
         }
     }
 
