@@ -144,6 +144,11 @@ impl Group {
                 }
                 // One member on a slow network may need minutes for its backlog.
                 if left.len() < fewest {
+                    tracing::info!(
+                        "share group {}: {} records are left in partition {partition}",
+                        self.name,
+                        left.len()
+                    );
                     (fewest, give_up) = (left.len(), deadline());
                 }
                 let name = self.name;
