@@ -363,6 +363,26 @@ async fn a_slow_consumer_also_gets_the_partition_whose_window_is_compared() {
     .await;
 }
 
+/// Each fetch after a pause began a comparison, and ended before it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_consumer_whose_fetches_do_not_wait_gets_records() {
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        let mut client = Client::connect(address);
+        let mut slow = Member::connect(address, "slow", prepare(&mut client));
+        assert_eq!(slow.fetch(0), []);
+        client.append("jobs", b"job");
+
+        slow.request.max_wait_ms = 0;
+        let mut fetches = (0..5).map(|_| {
+            thread::sleep(Duration::from_millis(2100));
+            slow.fetch(1)
+        });
+        assert_eq!(fetches.find(|acquired| !acquired.is_empty()), Some(vec![(0, 0, 1)]));
+    })
+    .await;
+}
+
 /// The error ended each fetch at once, and the consumer asked thousands of times a second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_waits_for_records_while_the_tier_of_one_partition_is_lost() {

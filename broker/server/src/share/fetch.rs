@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_protocol::messages::share_fetch::AcquiredRecords;
@@ -23,6 +24,10 @@ use super::Shares;
 use super::batches::Batches;
 use super::partition::{SharePartition, Stored};
 use crate::coordinators::StateError;
+
+/// How long a fetch may wait for a comparison that it has begun, even if its own wait is shorter. A slow consumer begins one
+/// with each fetch, and would otherwise never get a record.
+const COMPARISON_WAIT: Duration = Duration::from_secs(3);
 
 /// What a member fetches.
 pub struct Fetch<'a> {
@@ -95,10 +100,14 @@ impl Fetch<'_> {
             Row { key, window: None, outcome: None, stored: Stored::default(), is_checked: false }
         };
         let mut rows: Vec<Row> = partitions.iter().map(row).collect();
-        let waiter = FetchWaiter::new();
+        let (waiter, comparisons_end) = (FetchWaiter::new(), Instant::now() + COMPARISON_WAIT);
         loop {
-            let (count, deadline) = (waiter.count(), self.wait.deadline.filter(|deadline| Instant::now() < *deadline));
-            let missing_bytes = self.attempt(&mut rows, &waiter, deadline.is_none()).await;
+            let (count, now) = (waiter.count(), Instant::now());
+            let deadline = self.wait.deadline.filter(|deadline| now < *deadline);
+            let longer = deadline.or((now < comparisons_end).then_some(comparisons_end));
+            let missing_bytes = self.attempt(&mut rows, &waiter, deadline.is_none(), longer.is_some()).await;
+            let deadline =
+                if rows.iter().any(|row| row.is_checked && row.outcome.is_none()) { longer } else { deadline };
             let (Some(missing_bytes), Some(deadline)) = (missing_bytes, deadline) else { break };
             waiter.expect(count, missing_bytes);
             // Whether woken or late: the next attempt decides.
@@ -133,7 +142,13 @@ impl Fetch<'_> {
     }
 
     /// Looks at all partitions once. Returns how many bytes to wait for, or `None` if the fetch is to be answered.
-    async fn attempt(&self, rows: &mut [Row], waiter: &Arc<FetchWaiter>, is_last: bool) -> Option<i64> {
+    async fn attempt(
+        &self,
+        rows: &mut [Row],
+        waiter: &Arc<FetchWaiter>,
+        is_last: bool,
+        awaits_comparisons: bool,
+    ) -> Option<i64> {
         let (mut open, mut has_news, mut is_any_led) = (Vec::new(), false, false);
         let mut is_any_checked = false;
         for row in rows.iter_mut() {
@@ -159,7 +174,7 @@ impl Fetch<'_> {
             return (is_any_led && !has_news).then_some(i64::from(self.min_bytes.max(1)));
         }
         // Wait for all comparisons. Otherwise a slow consumer would get only the partitions with the fastest share coordinator.
-        if is_any_checked && !is_last && !has_news {
+        if is_any_checked && awaits_comparisons && !has_news {
             return Some(1);
         }
         if self.min_bytes > 1
