@@ -363,7 +363,7 @@ async fn a_slow_consumer_also_gets_the_partition_whose_window_is_compared() {
     .await;
 }
 
-/// Each fetch after a pause began a comparison, and ended before it.
+/// After a pause, the leader checks its window against the stored state. The fetch was answered before that check ended.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_consumer_whose_fetches_do_not_wait_gets_records() {
     let dir = tempfile::tempdir().unwrap();

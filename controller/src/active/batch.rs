@@ -93,7 +93,7 @@ impl Batch {
         Self { image: applied.clone(), term, records: Vec::new(), answers: Vec::new() }
     }
 
-    /// Only a heartbeat is answered on the lease alone. Other answers wait until a majority has confirmed the leader.
+    /// A broker's heartbeat that changes nothing may be answered at once. Other answers wait until a majority has confirmed the leader.
     fn add(&mut self, decision: Decision, to: Answer, is_heartbeat: bool) {
         let Decision { records, response } = decision;
         if records.is_empty() {

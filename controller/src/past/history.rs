@@ -67,7 +67,7 @@ impl LogEnd {
 fn lacks_committed(log: &View, term: u64, mut ids: impl Iterator<Item = LogId>) -> bool {
     let is_deposed = log.marks.vote.is_some_and(|vote| term < vote.term);
     let Some(committed) = log.marks.committed.max(log.marks.purged).filter(|_| !is_deposed) else { return false };
-    // In one log, ids are in the order of their indexes.
+    // Terms never fall within one log. An id that breaks this order belongs to another log.
     ids.any(|id| id.cmp(&committed) != id.index.cmp(&committed.index))
 }
 

@@ -67,7 +67,7 @@ struct Session {
     privileged: bool,
     created_ms: Timestamp,
     last_used_ms: Timestamp,
-    /// The memory of its slots, in units of 256 bytes.
+    /// The memory that the session's partitions take, in units of 256 bytes.
     weight: usize,
     /// `None` while a fetch has them.
     slots: Option<Box<Slots>>,

@@ -61,7 +61,7 @@ impl FetchWaiter {
 
     /// Returns whether it still misses bytes.
     fn arrived(&self, bytes: impl FnOnce() -> i64) -> bool {
-        // If any byte is enough, wake without counting. Most fetches are like that.
+        // Most fetches wait for a single byte. They are woken without counting the new bytes.
         let takes_any = self.count() <= 1;
         let bytes = if takes_any { 1 } else { bytes() };
         self.missing_bytes.fetch_sub(bytes, Ordering::AcqRel) > bytes && !takes_any

@@ -192,7 +192,7 @@ impl Fetcher {
                 () = limits.next() => self.followed.ask(throttled.take_all()),
                 () = quota.relief(&*self.node.clock), if may_ask && throttled.is_ready() => {
                     let Limits { response_bytes, partition_bytes, .. } = connection.limits;
-                    // Default fetchers split the partitions of one throttled request, which keeps the burst small.
+                    // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
                     let sharing = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
                     let count = (response_bytes / partition_bytes.max(1) / i32::from(sharing)).max(1) as usize;
                     self.followed.ask(throttled.next_turn(count.min(PARTITIONS_MAX)));

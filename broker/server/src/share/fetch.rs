@@ -25,8 +25,8 @@ use super::batches::Batches;
 use super::partition::{SharePartition, Stored};
 use crate::coordinators::StateError;
 
-/// How long a fetch may wait for a comparison that it has begun, even if its own wait is shorter. A slow consumer begins one
-/// with each fetch, and would otherwise never get a record.
+/// How long a fetch waits while a window is compared with the stored state, even if its `max_wait_ms` is lower. Each fetch of a
+/// slow consumer starts such a comparison, so it would otherwise never get a record.
 const COMPARISON_WAIT: Duration = Duration::from_secs(3);
 
 /// What a member fetches.

@@ -62,7 +62,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// A node that is only a controller serves at once with an empty disk. It votes when a leader has put it in its old disk's place.
+/// A dedicated controller with an empty disk starts at once, but votes only after the leader has admitted it.
 fn awaits_admission(machine: &Machine) -> bool {
     machine.node().is_some_and(|node| {
         let quorum = node.controller.quorum();
