@@ -168,6 +168,7 @@ impl Loader<'_> {
         } else {
             segments.partition_point(|segment| segment.base_offset() <= open.recovery_point).saturating_sub(1)
         };
+        self.drop_snapshots_below(&mut snapshots, files.keys().next().copied().unwrap_or(open.log_start_offset))?;
         let flushed = segments.get(..first_unflushed).unwrap_or_default();
         let mut unsynced = self.rebuild_unsound_indexes(flushed, files, &mut snapshots)?;
         let (mut leader_epochs, mut leader_epochs_changed) = self.leader_epochs(listing, &segments, first_unflushed)?;
@@ -199,16 +200,11 @@ impl Loader<'_> {
             }
         };
         if log_end_offset < open.log_start_offset {
-            // Everything that is left lies below the log start; who wrote it is remembered. The segments lie aside, because the
-            // checkpoint may be that of another log with this name.
-            producers.reach(open.log_start_offset);
-            if !producers.is_empty() {
-                self.write_snapshot(&producers, open.log_start_offset)?;
-            }
-            for offset in std::mem::take(&mut snapshots) {
-                self.remove(&snapshot_name(offset))?;
-            }
-            snapshots.extend((!producers.is_empty()).then_some(open.log_start_offset));
+            // Everything that is left lies below the log start, and its producer state lacks the batches up to there. The segments
+            // are set aside, because the checkpoint may be that of another log with this name.
+            self.drop_snapshots(&mut snapshots, -1)?;
+            producers = ProducerState::default();
+            producers.expect_stop(open.config.mirror.stop_offset(), open.log_start_offset);
             while let Some(segment) = segments.pop() {
                 self.cut_segment(&segment)?;
             }

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_protocol::types::Offset;
 
-use crate::disk::Open;
+use crate::disk::{Disk, Open};
 use crate::error::DiskError;
 use crate::segment::{Place, Segment};
 
@@ -46,6 +46,11 @@ impl UnsyncedFiles {
     /// Whether the directory has names that a power cut can take.
     pub(crate) fn has_names(&self) -> bool {
         self.names_version != self.names_synced
+    }
+
+    /// Syncs the contents of one file now, if it waits for a sync.
+    pub(crate) fn sync_path(&self, disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+        if self.paths.contains(path) { sync_file(disk, path) } else { Ok(()) }
     }
 
     pub(crate) fn forget_path(&mut self, path: &PathBuf) {
@@ -140,8 +145,7 @@ impl SyncHandle {
         }
         let disk = self.place.disk();
         for path in &self.covered.paths {
-            let file = disk.open(path, Open::Write).map_err(DiskError::new("open", path));
-            unless_gone(file.and_then(|file| file.sync_data().map_err(DiskError::new("sync", path))))?;
+            sync_file(disk, path)?;
         }
         if self.sync_names {
             let dir = self.place.dir();
@@ -152,6 +156,11 @@ impl SyncHandle {
         }
         Ok(Synced(self.covered))
     }
+}
+
+fn sync_file(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+    let file = disk.open(path, Open::Write).map_err(DiskError::new("open", path));
+    unless_gone(file.and_then(|file| file.sync_data().map_err(DiskError::new("sync", path))))
 }
 
 /// The topic may have been deleted, or retention have removed the file, after the handle was taken.

@@ -1,5 +1,6 @@
 //! A log through its public API: what is appended is read, survives reopening, rolls, is deleted and cut.
 
+mod deleted_producers;
 mod tiered;
 
 use std::path::Path;

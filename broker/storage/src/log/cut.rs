@@ -127,9 +127,13 @@ impl Log {
         }
         let removed: Vec<Arc<Segment>> = self.segments.iter().take(count).map(Arc::clone).collect();
         self.save_history_up_to(removed.last().map_or(0, |segment| segment.base_offset()));
+        let mut first_base = self.segments.get(count).map_or(self.log_end_offset, |segment| segment.base_offset());
+        // Without the removed segments, recovery cannot make this snapshot again.
+        let synced = self.unsynced.sync_path(self.place.disk(), &self.place.path(first_base, SNAPSHOT));
+        synced.map_err(|error| if error.is_out_of_descriptors() { error } else { self.broken(error) })?;
+
         let mut paths = Vec::new();
         self.segments = self.segments.iter().skip(count).map(Arc::clone).collect();
-        let mut first_base = self.segments.first().map_or(self.log_end_offset, |segment| segment.base_offset());
         self.increment_log_start_offset(first_base, reason)?;
         self.publish();
         self.check_online()?;

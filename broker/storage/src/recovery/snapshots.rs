@@ -28,6 +28,16 @@ impl Loader<'_> {
         Ok(())
     }
 
+    /// Removes the snapshots below the first segment, which a power cut can bring back. The batches after them are gone, so they
+    /// have outdated sequence numbers, and transactions that would never end.
+    pub(super) fn drop_snapshots_below(
+        &mut self,
+        snapshots: &mut BTreeSet<Offset>,
+        first_base: Offset,
+    ) -> Result<(), DiskError> {
+        snapshots.extract_if(..first_base, |_| true).try_for_each(|below| self.remove(&snapshot_name(below)))
+    }
+
     /// State and offset of the newest snapshot not above `offset` that can be read and is of this log; others are removed.
     pub(super) fn newest_snapshot(
         &mut self,
