@@ -221,6 +221,7 @@ impl Replicas {
             is_checkpointed: directories.is_checkpointed(&name),
             others: Others::of(registration, self.host.id),
             is_renamed: stray.or(left_behind).is_some(),
+            is_new: registration.adding_replicas.contains(&self.host.id) && !may_be_needed(registration, self.host.id),
         };
         let verdict = traces.verdict();
         match (verdict, stray, left_behind) {

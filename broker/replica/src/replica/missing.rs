@@ -20,6 +20,8 @@ pub(super) struct Traces {
     pub(super) others: Others,
     /// A directory of the partition lies under another name: `-stray`, or left behind by a move to a log dir that is not found.
     pub(super) is_renamed: bool,
+    /// A reassignment is adding this replica, and no election counts on it yet. A renamed log is from an earlier assignment.
+    pub(super) is_new: bool,
 }
 
 /// The log dir that the metadata names.
@@ -82,7 +84,7 @@ impl Traces {
             _ if may_be_offline => Verdict::Offline,
             _ if loss == Loss::Log && planted::is(Bug::LeadWithEmptyDisk) => Verdict::New,
             Others::InSync => Verdict::Copied(loss),
-            _ if self.is_renamed => Verdict::Renamed,
+            _ if self.is_renamed && !self.is_new => Verdict::Renamed,
             Others::Undecided => Verdict::Waits(loss),
             Others::None if loss == Loss::LogDir => Verdict::Waits(loss),
             Others::None if self.is_checkpointed => Verdict::Lost,
@@ -101,6 +103,7 @@ mod tests {
         is_checkpointed: false,
         others: Others::None,
         is_renamed: false,
+        is_new: false,
     };
 
     #[track_caller]
@@ -149,5 +152,13 @@ mod tests {
             check(Traces { others: Others::Undecided, ..renamed }, Verdict::Renamed);
             check(Traces { others: Others::InSync, ..renamed }, Verdict::Copied(Loss::LogDir));
         }
+    }
+
+    /// A partition moved back to a broker that had its old log as `-stray`. After an outage, the election waited for ever for the
+    /// report of that replica.
+    #[test]
+    fn a_new_replica_reports_a_loss_in_spite_of_the_log_of_an_earlier_assignment() {
+        let added = Traces { others: Others::Undecided, is_renamed: true, is_new: true, ..ALONE };
+        check(added, Verdict::Waits(Loss::LogDir));
     }
 }
