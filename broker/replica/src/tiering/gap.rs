@@ -40,8 +40,8 @@ pub(super) fn judge(led: &Led, gap: &Range<Offset>, age: Duration) -> Verdict {
         Verdict::GiveWay => remote.warn(format_args!("{lacks}. A replica that has them will lead")),
         Verdict::WaitFor(id) => {
             let message = format!(
-                "{lacks}. Broker {id} may have them, and nothing is uploaded until it is in sync. To go on without these records, \
-                 set {CONSENT}=true for the topic"
+                "{lacks}. Broker {id} may have them, and nothing is uploaded until it is in sync. If it runs and stays out of sync, see \
+                 \"A segment that was removed by hand\" in docs/tiering.md. To go on without these records, set {CONSENT}=true for the topic"
             );
             remote.warn(format_args!("{message}"));
             remote.note_loss(message);

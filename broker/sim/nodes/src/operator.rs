@@ -47,6 +47,8 @@ struct Operator {
     directory_ids: Vec<Uuid>,
     /// In this accident, nodes are killed and not stopped.
     kills: bool,
+    /// The broker and the partition whose segments were last removed by hand.
+    shortened: Option<(i32, i32)>,
 }
 
 /// Does one job after the other until the trouble is over.
@@ -58,6 +60,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         voters: files::initial_voters(&world),
         directory_ids: (1..=world.nodes).map(files::initial_directory_id).collect(),
         kills: false,
+        shortened: None,
     };
     if world.has(Kind::Tiering) && world.has(Kind::StoreAccidents) && rand::random() {
         operator.begin_without_shared_store().await;
@@ -190,6 +193,7 @@ impl Operator {
         while nodes.iter().any(|id| lags(*id) || cluster.shortcoming(*id).is_some()) {
             self.read_complaints().await;
             self.elect_where_all_logs_are_lost().await;
+            self.replace_leaders_with_gaps().await;
             sleep(LOOK_AGAIN).await;
         }
         tracing::info!("OPERATOR is done");

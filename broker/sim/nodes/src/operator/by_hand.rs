@@ -43,6 +43,7 @@ impl Operator {
         let chosen = rand::random_range(1..segments.len());
         let removed = if is_tiered && rand::random() { &segments[..chosen] } else { &segments[chosen..=chosen] };
         forgiving(&self.cluster, || removed.iter().for_each(|(_, path)| remove(&disk, path)));
+        self.shortened = Some((id, index));
         trace::take_damage(id);
         drop(down);
 
@@ -60,6 +61,26 @@ impl Operator {
                 forgiving(&self.cluster, || remove_replica(&disk, index));
             }
             sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Removes the replica of a leader that lacks offsets before its local start, if no follower can continue its log from there.
+    /// The best of the other logs then leads.
+    pub(super) async fn replace_leaders_with_gaps(&self) {
+        let stuck_leader = |index: i32| {
+            let image = self.cluster.image()?;
+            let partition = image.topics.partition(TOPIC, index).filter(|it| it.isr == [it.leader])?;
+            let leader = self.cluster.replica(partition.leader, TOPIC, index)?;
+            let (tiered_end, start) = (leader.tier()?.end(), leader.reader().log_start_offset());
+            let followers = partition.replicas.iter().filter(|id| **id != partition.leader);
+            let ends = followers.map(|id| Some(self.cluster.replica(*id, TOPIC, index)?.reader().log_end_offset()));
+            let longest = ends.collect::<Option<Vec<_>>>()?.into_iter().max()?;
+            (tiered_end < longest && longest <= start).then_some(partition.leader)
+        };
+        for index in 0..PARTITIONS {
+            let Some(id) = stuck_leader(index).filter(|id| self.shortened == Some((*id, index))) else { continue };
+            let _down = self.take_down(&[id]).await;
+            forgiving(&self.cluster, || remove_replica(&self.cluster.machine(id).disk(), index));
         }
     }
 
