@@ -131,7 +131,7 @@ impl Host {
     }
 
     /// The metadata for tiered storage. No partition has acted on a newer one.
-    pub(crate) fn newest_image(&self) -> Arc<MetadataImage> {
+    pub fn newest_image(&self) -> Arc<MetadataImage> {
         self.newest_image.load_full()
     }
 

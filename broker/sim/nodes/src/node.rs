@@ -5,7 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use milena_config::ServerConfig;
+use milena_metadata::image::MetadataImage;
 use milena_protocol::Timestamp;
+use milena_replica::replica::Replicas;
 use milena_server::node::Node;
 use milena_server::{Broker, StartError, StoppedNode};
 use milena_storage::disk::{Crash, SimDisk};
@@ -42,6 +44,8 @@ pub(crate) struct Machine {
     process: Mutex<Option<Host>>,
     /// Of the process, while it serves.
     node: Mutex<Weak<Node>>,
+    /// Of the process, also while it stops.
+    replicas: Mutex<Weak<Replicas>>,
     /// Why its last process has ended after an accident. It stays down until the operator has read that.
     complaint: Mutex<Option<(String, Lasting)>>,
 }
@@ -61,6 +65,7 @@ impl Machine {
             stop: watch::Sender::new(false),
             process: Mutex::new(None),
             node: Mutex::default(),
+            replicas: Mutex::default(),
             complaint: Mutex::default(),
         })
     }
@@ -84,6 +89,7 @@ impl Machine {
     /// Ends the process at once.
     pub(crate) fn crash(&self, how: Crash) {
         *self.node.lock() = Weak::new();
+        *self.replicas.lock() = Weak::new();
         let disk = self.disk();
         // First, so that the files of the process are dead when its tasks are dropped.
         disk.crash(how);
@@ -156,6 +162,11 @@ impl Machine {
         self.node.lock().upgrade()
     }
 
+    /// The metadata that its retention acts on. A node that stops still uploads and deletes segments.
+    pub(crate) fn newest_image(&self) -> Option<Arc<MetadataImage>> {
+        Some(self.replicas.lock().upgrade()?.host().newest_image())
+    }
+
     /// What a process on this machine is given.
     fn setting(self: &Arc<Self>) -> (ServerConfig, Env) {
         let properties = self.properties.lock().clone();
@@ -196,6 +207,7 @@ impl Machine {
             Err(error) => return self.complain(error.to_string()),
         };
         *self.node.lock() = Arc::downgrade(broker.node());
+        *self.replicas.lock() = Arc::downgrade(&broker.node().replicas);
         self.is_empty.store(false, Ordering::Relaxed);
         self.has_served.store(true, Ordering::Relaxed);
         self.is_starting.store(false, Ordering::Relaxed);

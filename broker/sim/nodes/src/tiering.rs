@@ -62,7 +62,10 @@ pub(crate) fn observe(cluster: &Cluster) -> Result<(), String> {
         return Ok(());
     }
     let mut newest = NEWEST.lock();
-    let Some(image) = cluster.image().filter(|image| image.offset > newest.0) else { return Ok(()) };
+    let images = cluster.machines.iter().filter_map(|machine| machine.newest_image());
+    let Some(image) = images.filter(|image| image.offset > newest.0).max_by_key(|image| image.offset) else {
+        return Ok(());
+    };
     let Some((topic, cluster_id)) = image.topics.by_name(produce::TOPIC).zip(image.cluster.as_ref()) else {
         return Ok(());
     };
