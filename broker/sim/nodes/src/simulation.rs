@@ -1,7 +1,6 @@
 //! One simulation, from a seed to its end.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -33,7 +32,8 @@ const PRODUCERS: u32 = 2;
 pub(crate) static PANIC: Mutex<Option<String>> = Mutex::new(None);
 /// The clients that have not ended.
 pub(crate) static AT_WORK: Mutex<Vec<&str>> = Mutex::new(Vec::new());
-static HAS_RECOVERED: AtomicBool = AtomicBool::new(false);
+/// When the last checks have begun, or a share group has last reduced its backlog. `None` until the cluster is whole.
+pub(crate) static LAST_PROGRESS: Mutex<Option<Duration>> = Mutex::new(None);
 
 /// What a simulation did.
 #[derive(Debug)]
@@ -65,8 +65,9 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
         if let Some(panic) = PANIC.lock().take() {
             return Err(panic);
         }
-        let allowed = RECOVERY + if HAS_RECOVERED.load(Ordering::Relaxed) { LAST_CHECKS } else { 0 };
-        if process::now() > *cluster.calm_at.lock() + patience * allowed {
+        let whole_at = *cluster.calm_at.lock() + patience * RECOVERY;
+        let deadline = LAST_PROGRESS.lock().map_or(whole_at, |last| last.max(whole_at) + patience * LAST_CHECKS);
+        if process::now() > deadline {
             let shortcomings: Vec<_> = (1..=cluster.world.nodes).filter_map(|id| cluster.shortcoming(id)).collect();
             return Err(format!("no recovery after the last fault: {:?} still wait; {shortcomings:?}", AT_WORK.lock()));
         }
@@ -133,14 +134,14 @@ async fn outside(cluster: Arc<Cluster>) {
     tracing::info!("all faults are over");
     cluster.history.lock().calm(faults);
     clients.finish().await;
+    for id in 1..=world.nodes {
+        cluster.until_whole(id).await;
+    }
+    *LAST_PROGRESS.lock() = Some(process::now());
     if let Some(groups) = share_groups {
         clients.start("share groups", groups.finish());
         clients.0.join_next().await;
     }
-    for id in 1..=world.nodes {
-        cluster.until_whole(id).await;
-    }
-    HAS_RECOVERED.store(true, Ordering::Relaxed);
     checks::served::check(&cluster).await;
     if world.has(Kind::Tiering) {
         clients.start("uploads", tiering::until_tiered(shared()));

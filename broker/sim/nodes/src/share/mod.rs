@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use crate::client::{Client, Coordinator};
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::consume::{Isolation, Source, read};
+use crate::simulation::LAST_PROGRESS;
 use crate::world::World;
 use crate::{checks, configs, plain, process, produce, transactions};
 use ledger::{DELIVERY_LIMIT, Ledger};
@@ -150,6 +151,7 @@ impl Group {
                         left.len()
                     );
                     (fewest, give_up) = (left.len(), deadline());
+                    *LAST_PROGRESS.lock() = Some(process::now());
                 }
                 let name = self.name;
                 assert!(process::now() < give_up, "the share group has lost records of {name}-{partition}: {left:?}");
