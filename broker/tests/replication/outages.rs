@@ -148,3 +148,24 @@ fn a_log_that_the_metadata_does_not_assign_is_kept_and_blocks_no_new_replica() {
     let strays: Vec<_> = entries.filter(|path| path.to_string_lossy().ends_with("-stray")).collect();
     assert_eq!(strays.iter().map(|stray| segment(stray)).collect::<Vec<_>>(), [before]);
 }
+
+/// The new replica did not report, because its old log might have had records. The election waited for it for ever.
+#[test]
+fn a_stray_log_of_a_new_replica_blocks_no_election() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    cluster.produce("a");
+    cluster.stop(1);
+    cluster.reassign(&[2]);
+    cluster.start(1);
+    assert!(!cluster.log_of(1, 0).exists());
+
+    cluster.stop(1);
+    cluster.reassign(&[2, 1]);
+    cluster.kill(2);
+    cluster.start(2);
+    cluster.until_leaderless();
+    cluster.launch(1);
+    cluster.check_whole(&[1, 2], &["a"]);
+}

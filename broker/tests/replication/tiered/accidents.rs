@@ -93,6 +93,30 @@ fn a_leader_that_lacks_a_segment_waits_for_a_replica_that_has_it() {
     cluster.tier(&["e"]);
 }
 
+/// The manual's procedure for a follower that cannot get in sync, because its log ends where the leader's begins.
+#[test]
+fn a_follower_with_the_missing_segment_leads_after_the_leaders_log_is_moved_away() {
+    let mut cluster = Cluster::tiered(&[1, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.tier(&["a", "b"]);
+    cluster.without_store(|cluster| {
+        cluster.close_segments(&[1, 2], &["c"]);
+        cluster.stop(2);
+        cluster.close_segments(&[1], &["d"]);
+        cluster.stop(1);
+    });
+    cluster.remove_segments(1, 2);
+    (1..=2).for_each(|id| cluster.start(id));
+    cluster.until_doctor_says("has the offsets 2 to 2 neither in remote storage nor on this disk");
+
+    cluster.stop(1);
+    fs::rename(cluster.log_of(1, 0), cluster.dir().join("moved")).unwrap();
+    cluster.start(1);
+    cluster.until_in_sync(&[1, 2]);
+    cluster.tier(&["e"]);
+    cluster.expect(0, &["a", "b", "c", "e"]);
+}
+
 #[test]
 fn a_segment_that_no_replica_has_costs_only_its_own_records() {
     let mut cluster = Cluster::tiered(&[1]);
