@@ -1,5 +1,6 @@
 //! A mirrored partition: whom it refuses, its cut-over, and its log start. The source never answers, so the tests append for it.
 
+use std::fs;
 use std::net::TcpListener;
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use milena_metadata::UNASSIGNED_DIRECTORY;
 use milena_metadata::mirror::{
     ChangeMirror, Finding, MirrorChange, MirrorConfig, MirrorState, PartitionReport, SourceTopic,
 };
-use milena_protocol::record_batch::set_base_offset;
+use milena_protocol::record_batch::{set_base_offset, set_leader_epoch};
 use milena_protocol::records::BatchBuilder;
 use milena_replica::mirroring::{follow_source_start, start_mirror_at};
 use milena_storage::AppendOrigin;
@@ -158,6 +159,35 @@ async fn clients_are_refused_until_the_stop_and_then_go_on_in_order() {
     mirrored.broker.shutdown().await;
     mirrored.broker = start(&mirrored.nodes, 1).await.unwrap();
     assert_eq!([1, 0].map(|sequence| mirrored.produce(sequence).base_offset), [3, 2]);
+    mirrored.broker.shutdown().await;
+}
+
+/// A former leader had copied more than the replica that ended a forced cut-over, and was elected again. It kept the source's
+/// producers, so it refused the first batch of a client with the same id, or took it for a duplicate.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_elected_replica_drops_the_sources_records_beyond_the_stop_offset() {
+    let mut mirrored = Box::pin(Mirrored::start("", &[])).await;
+    let leader_epoch = mirrored.partition().leader_epoch().unwrap();
+    mirrored.set_state(MirrorState::Forced).await;
+    until_true("the mirror stops", async || mirrored.partition().check_writable().is_ok()).await;
+    mirrored.broker.shutdown().await;
+
+    // This makes the log that of the former leader.
+    let (dir, mut uncommitted) = (mirrored.nodes.log_dir(1).join("t-0"), batch(0, 0, 3));
+    set_leader_epoch(&mut uncommitted, leader_epoch);
+    fs::write(dir.join("00000000000000000000.log"), uncommitted).unwrap();
+    fs::remove_file(dir.join("leader-epoch-checkpoint")).unwrap();
+
+    mirrored.broker = start(&mirrored.nodes, 1).await.unwrap();
+    until_true("the replica leads", async || mirrored.partition().leader_epoch().is_some()).await;
+    let first = mirrored.produce(0);
+    assert_eq!((first.error_code, first.base_offset), (0, 0));
+    mirrored.broker.shutdown().await;
+
+    // A client's record stays, also if the replica does not know that it is committed.
+    fs::remove_file(mirrored.nodes.log_dir(1).join("replication-offset-checkpoint")).unwrap();
+    mirrored.broker = start(&mirrored.nodes, 1).await.unwrap();
+    assert_eq!(mirrored.produce(1).base_offset, 1);
     mirrored.broker.shutdown().await;
 }
 

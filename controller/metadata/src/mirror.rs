@@ -79,6 +79,8 @@ pub struct MirroredTopic {
 pub struct MirroredPartition {
     /// Where the source's records end. The partition takes writes, and its replicas forget the source's producers there.
     pub stop_offset: Option<i64>,
+    /// The leader epoch in which the copy has ended. Clients write only in later ones. Older records of a stop lack it.
+    pub stop_epoch: Option<i32>,
     /// For a topic that had records before it was mirrored: the log must end here before anything is copied.
     pub joins_at: Option<i64>,
     /// The newest end of the source that the copy is known to have reached, or the beginning of the copy.

@@ -79,6 +79,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
         let now_ms = node.clock.monotonic().as_millis() as i64;
         let due = Due {
             flushes: node.replicas.host().flushes_by_time.load(Ordering::Relaxed),
+            cuts: node.replicas.host().awaits_cuts.swap(false, Ordering::AcqRel),
             retention: retention.take(now_ms) || makes_room,
             recovery_points: recovery_points.take(now_ms),
             log_starts: log_starts.take(now_ms),
@@ -121,6 +122,7 @@ impl Steps {
         let owed = std::mem::take(&mut self.owed);
         let due = Due {
             flushes: due.flushes,
+            cuts: due.cuts || owed.cuts,
             retention: due.retention || owed.retention,
             recovery_points: due.recovery_points || owed.recovery_points,
             log_starts: due.log_starts || owed.log_starts,
@@ -144,6 +146,7 @@ impl Steps {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Due {
     flushes: bool,
+    cuts: bool,
     retention: bool,
     recovery_points: bool,
     log_starts: bool,
@@ -157,6 +160,12 @@ impl Due {
         for partition in partitions.iter().filter(|partition| partition.log_dir() == log_dir && !partition.is_offline())
         {
             partition.sync_if_older_than_flush_ms(now);
+            if self.cuts
+                && let Err(error) = partition.cut_to_lead(now, || node.replicas.write_bounds(partition))
+            {
+                let name = &partition.topic_partition;
+                tracing::warn!(target: "kafka.log.LogManager", "cannot truncate {name} to its stop offset, and will try again: {error}");
+            }
             if self.retention {
                 read_ages(partition, now);
                 retain(node, partition, now);

@@ -41,6 +41,8 @@ pub struct Host {
     pub is_leaving: AtomicBool,
     /// Whether one of its partitions has had a `flush.ms`.
     pub flushes_by_time: AtomicBool,
+    /// Whether an elected partition may wait for its truncation to a mirror's stop offset.
+    pub awaits_cuts: AtomicBool,
     /// What its partitions ask the controller for.
     pub in_sync_changes: InSyncChanges,
     /// A broker came or went, and with it perhaps a follower for which acknowledgements wait.
@@ -83,6 +85,7 @@ impl Host {
             mandate: Mandate::new(Arc::clone(&clock)),
             is_leaving: AtomicBool::new(false),
             flushes_by_time: AtomicBool::new(false),
+            awaits_cuts: AtomicBool::new(false),
             in_sync_changes: InSyncChanges::default(),
             brokers_changed: Notify::new(),
             unreported: Unreported::default(),

@@ -7,8 +7,10 @@ use milena_protocol::wire::{Reader, WireError, Writer};
 use uuid::Uuid;
 
 use super::RecordError;
-use super::security::end;
 use crate::mirror::{Mirror, MirrorConfig, MirrorState, MirroredPartition, MirroredTopic, Reached, Rule};
+
+/// The tag of [`MirroredPartition::stop_epoch`].
+const STOP_EPOCH: u32 = 0;
 
 /// A change of a mirror, or of what it has copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,6 +67,11 @@ impl MirrorRecord {
                     writer.int64(reached.offset);
                     writer.int64(reached.at_ms);
                 });
+                let mut tagged = writer.tagged_fields();
+                if let Some(epoch) = partition.stop_epoch {
+                    tagged.field_if(true, STOP_EPOCH, |field| field.int32(epoch));
+                }
+                return;
             }
             Self::Acl { id, mirrors } => {
                 writer.int8(5);
@@ -76,7 +83,7 @@ impl MirrorRecord {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
-        let record = match reader.int8()? {
+        let mut record = match reader.int8()? {
             0 => Self::Set(Arc::new(Mirror {
                 name: reader.string()?,
                 config: MirrorConfig(decode_keys(reader)?),
@@ -99,6 +106,7 @@ impl MirrorRecord {
                 partition_id: reader.int32()?,
                 partition: MirroredPartition {
                     stop_offset: decode_option(reader, Reader::int64)?,
+                    stop_epoch: None,
                     joins_at: decode_option(reader, Reader::int64)?,
                     reached: decode_option(reader, |reader| {
                         Ok(Reached { offset: reader.int64()?, at_ms: reader.int64()? })
@@ -108,7 +116,13 @@ impl MirrorRecord {
             5 => Self::Acl { id: reader.uuid()?, mirrors: reader.array(1, Reader::string)? },
             _ => return Err(RecordError::InvalidField("kind of mirror record")),
         };
-        end(record, reader)
+        reader.tagged_fields(|tag, field| {
+            if let (STOP_EPOCH, Self::Partition { partition, .. }) = (tag, &mut record) {
+                partition.stop_epoch = Some(field.int32()?);
+            }
+            Ok(())
+        })?;
+        Ok(record)
     }
 }
 

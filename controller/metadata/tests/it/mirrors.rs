@@ -265,6 +265,7 @@ fn a_partition_takes_writes_from_the_epoch_after_its_stop_offset() {
     assert_eq!(cluster.apply(&ended.records).mirrored_topics, BTreeSet::from([topic_id]));
     accepts(cluster, "old", early);
     assert_eq!((partition(cluster, 0).stop_offset, leader_epochs(cluster)), (Some(5), vec![1, 0]));
+    assert_eq!(partition(cluster, 0).stop_epoch, Some(0));
     assert_eq!([0, 1].map(|index| cluster.image.mirrors.refuses_writes(topic_id, index)), [None, Some(Ending)]);
 
     step(cluster, |cluster| report(cluster, 1, Finding::Ended(0)));

@@ -108,12 +108,15 @@ impl Partition {
         }
         self.follow_mirror(log, image);
 
-        // Tiered records are final. Until a log that lacks them has restarted, the partition has no leader here.
-        let awaits_tier =
-            registration.leader == self.host.id && self.conflicts_with(&self.tier_in(image)).unwrap_or(true);
-        let leaderless = awaits_tier.then(|| PartitionRegistration { leader: -1, ..registration.clone() });
+        // Tiered records and a mirror's stop offset are final. Until the log agrees with both, the partition has no leader here.
+        let is_elected = registration.leader == self.host.id;
+        let awaits_tier = is_elected && self.conflicts_with(&self.tier_in(image)).unwrap_or(true);
+        let awaits_cut = is_elected && self.passed_stop_offset(log, image).is_some();
+        let leaderless =
+            (awaits_tier || awaits_cut).then(|| PartitionRegistration { leader: -1, ..registration.clone() });
         let registration = leaderless.as_ref().unwrap_or(registration);
-        if self.tier_state.set_awaits_tier(awaits_tier) && !awaits_tier {
+        let has_waited = self.tier_state.set_awaits_tier(awaits_tier) | self.set_awaits_cut(awaits_cut);
+        if has_waited && leaderless.is_none() {
             self.core.lock().expect_metadata_again();
         }
 

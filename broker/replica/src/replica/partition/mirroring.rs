@@ -4,6 +4,7 @@
 //! so no replica gets a record behind the stop offset before it knows that offset. [`crate::mirroring`] moves the log start.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use milena_metadata::image::MetadataImage;
@@ -29,6 +30,8 @@ pub(super) struct Mirrored {
     /// The leader epoch in which the copy has ended.
     ended_in: Option<LeaderEpoch>,
     refused: RefusedBatches,
+    /// This broker is elected, and leads after [`Partition::cut_to_lead`].
+    awaits_cut: bool,
 }
 
 /// The phase of a partition by this metadata.
@@ -227,6 +230,58 @@ impl Partition {
             self.config.store(Arc::clone(&config));
             log.set_config(config);
         }
+    }
+
+    /// The stop offset, if the log has records of the source beyond it. An earlier leader has copied them, and they were not
+    /// committed before a forced cut-over.
+    pub(super) fn passed_stop_offset(&self, log: &Log, image: &MetadataImage) -> Option<Offset> {
+        let mirrored = image.mirrors.partition(self.topic_id, self.topic_partition.partition);
+        let (offset, epoch) = mirrored.stop_offset.zip(mirrored.stop_epoch)?;
+        let is_uncommitted = (self.high_watermark()..log.log_end_offset()).contains(&offset);
+        (is_uncommitted && log.position().last_epoch <= epoch).then_some(offset)
+    }
+
+    /// Returns the previous value. Call it under the append lock.
+    pub(super) fn set_awaits_cut(&self, awaits_cut: bool) -> bool {
+        let before = std::mem::replace(&mut self.mirrored.lock().awaits_cut, awaits_cut);
+        self.host.awaits_cuts.fetch_or(awaits_cut, Ordering::AcqRel);
+        before
+    }
+
+    /// Truncates an elected log that has the source's records beyond the stop offset, and leads. Clients would otherwise meet the
+    /// source's producer ids and open transactions. Blocks; `write_checkpoints` is that of [`Partition::truncate_to`].
+    ///
+    /// # Errors
+    /// Those of the disk. Maintenance tries again.
+    pub fn cut_to_lead(
+        &self,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        if !self.mirrored.lock().awaits_cut {
+            return Ok(());
+        }
+        // This attempt may fail, or come before the metadata is published.
+        self.host.awaits_cuts.store(true, Ordering::Release);
+        self.with_log_blocking(|log| {
+            let image = self.host.image();
+            let is_current = image.offset >= self.metadata_offset.load(Ordering::Relaxed);
+            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+            let Some(registration) = registration.filter(|it| it.leader == self.host.id && is_current) else {
+                return Ok(());
+            };
+
+            if let Some(offset) = self.passed_stop_offset(log, &image) {
+                let (name, end) = (&self.topic_partition, log.log_end_offset());
+                self.truncate(log, offset, now, write_checkpoints)?;
+                self.on_log_changed(log);
+                tracing::info!(target: "kafka.log.LogManager", "truncated {name} from {end} to {offset}: its mirror has stopped there");
+            }
+            self.lead_or_follow(log, registration, &image)?;
+            self.host.unreported.add([self.topic_id]);
+            self.host.caught_up.send_replace(());
+            Ok(())
+        })
     }
 
     /// Sends a follower back to the stop offset if it has messages of formats 0 and 1 behind it. These have no leader epoch that

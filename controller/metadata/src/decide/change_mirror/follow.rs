@@ -181,7 +181,7 @@ fn join(
     mark(draft, mirror, source, topic_id);
     for (partition_id, offset) in (0..).zip(offsets) {
         let reached = Some(Reached { offset: *offset, at_ms: context.now });
-        let partition = MirroredPartition { stop_offset: None, joins_at: Some(*offset), reached };
+        let partition = MirroredPartition { stop_offset: None, stop_epoch: None, joins_at: Some(*offset), reached };
         draft.push(Record::Mirror(MirrorRecord::Partition { topic_id, partition_id, partition }));
         draft.raise_leader_epoch(topic, partition_id);
     }

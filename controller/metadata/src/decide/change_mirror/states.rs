@@ -121,7 +121,7 @@ pub(super) fn report(draft: &mut Draft, mirror: &str, broker_id: i32, broker_epo
         let leadership =
             topic.partitions.get(&partition_id).map(|partition| (partition.leader, partition.leader_epoch));
         let present = draft.image.mirrors.partition(topic_id, partition_id);
-        let partition = with_finding(present, state, finding);
+        let partition = with_finding(present, state, finding, leader_epoch);
         if leadership != Some((broker_id, leader_epoch)) || partition == present {
             continue;
         }
@@ -138,7 +138,12 @@ pub(super) fn report(draft: &mut Draft, mirror: &str, broker_id: i32, broker_epo
     }
 }
 
-fn with_finding(present: MirroredPartition, state: MirrorState, finding: Finding) -> MirroredPartition {
+fn with_finding(
+    present: MirroredPartition,
+    state: MirrorState,
+    finding: Finding,
+    leader_epoch: i32,
+) -> MirroredPartition {
     match finding {
         Finding::Joined => MirroredPartition { joins_at: None, ..present },
         Finding::Reached(new)
@@ -147,7 +152,7 @@ fn with_finding(present: MirroredPartition, state: MirrorState, finding: Finding
             MirroredPartition { reached: Some(new), ..present }
         }
         Finding::Ended(offset) if offset >= 0 && matches!(state, Ending | Forced) => {
-            MirroredPartition { stop_offset: Some(offset), joins_at: None, ..present }
+            MirroredPartition { stop_offset: Some(offset), stop_epoch: Some(leader_epoch), joins_at: None, ..present }
         }
         Finding::Reached(_) | Finding::Ended(_) => present,
     }
