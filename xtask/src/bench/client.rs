@@ -16,6 +16,7 @@ use super::{
     brokers::{Broker, Program, pem_file},
     coordinators, measure, pinned,
     steady::Library,
+    usage::{Spent, Usage},
     workload::Job,
 };
 use crate::{
@@ -54,7 +55,7 @@ pub(crate) struct Run {
     pub(crate) requests: f64,
     pub(crate) elapsed: Duration,
     pub(crate) client_cpu: Duration,
-    pub(crate) broker_cpu: Duration,
+    pub(super) broker: Spent,
     /// Ascending: from the call to the delivery report, at a fixed rate only; of commits; from a member's join until the
     /// group is stable.
     pub(crate) latencies_us: Vec<f64>,
@@ -192,7 +193,7 @@ impl Client {
                 }
             }
         }
-        let (broker_before, client_before) = (measure::cpu_of(broker.pid())?, measure::cpu_of_ended_children()?);
+        let (usage, client_before) = (Usage::of(&[broker.pid()])?, measure::cpu_of_ended_children()?);
         let started = Instant::now();
         let errors = File::create(self.dir.join("client.log"))?;
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors).spawn()?;
@@ -205,7 +206,7 @@ impl Client {
         let mut run = output.finish().ok_or_else(|| format!("the client on {topic} ended with {status}"))?;
         run.elapsed = run.elapsed.min(wall);
         run.client_cpu = measure::cpu_of_ended_children()?.saturating_sub(client_before);
-        run.broker_cpu = measure::cpu_of(broker.pid())?.saturating_sub(broker_before);
+        run.broker = usage.spent()?;
         if let Job::Produce { rate: Some(rate), .. } = job {
             run.latencies_us = read_latencies(&fs::read_to_string(&latencies)?, *rate as usize);
         }

@@ -205,8 +205,9 @@ impl Cluster {
 
         let resident = pids.iter().map(|pid| Ok(measure::footprint_of(*pid)?.resident_megabytes));
         let mut add = |name, unit, value| runs.report.add(self.contender, None, Metric { workload, name, unit }, value);
-        add("CPU of all brokers", "% of a core", spent.thread_seconds / spent.seconds * 100.0);
-        add("wake-ups", "per second", spent.wake_ups / spent.seconds);
+        add("CPU of all brokers", "% of a core", spent.percent_of_a_core());
+        add("voluntary switches", "per second", spent.voluntary_switches / spent.seconds);
+        add("preemptions", "per second", spent.preemptions / spent.seconds);
         add("memory of all brokers", "MB resident", resident.sum::<Outcome<f64>>()?);
         Ok(())
     }

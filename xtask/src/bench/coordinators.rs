@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::{brokers::Broker, client::Run, measure, pinned};
+use super::{brokers::Broker, client::Run, measure, pinned, usage::Usage};
 use crate::shell::Outcome;
 
 /// What the client does until its time is over.
@@ -47,17 +47,16 @@ pub(crate) fn run(
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().ok_or("no pipe to the client")?).lines();
     let mut line = || -> Outcome<_> { Ok(lines.next().ok_or("the client ended early")??) };
-    let cpu = || -> Outcome<_> { Ok((measure::cpu_of(broker.pid())?, measure::cpu_of(child.id())?)) };
     let ready = line()?;
     if ready != "ready" {
         return Err(format!("the client on {topic} says {ready}").into());
     }
-    let (broker_before, client_before) = cpu()?;
+    let (usage, client_before) = (Usage::of(&[broker.pid()])?, measure::cpu_of(child.id())?);
     let printed = line()?;
-    let (broker_after, client_after) = cpu()?;
+    let (spent, client_after) = (usage.spent()?, measure::cpu_of(child.id())?);
     child.wait()?;
     let mut run = read(&printed).ok_or_else(|| format!("the client on {topic} says {printed}"))?;
-    run.broker_cpu = broker_after.saturating_sub(broker_before);
+    run.broker = spent;
     run.client_cpu = client_after.saturating_sub(client_before);
     Ok(run)
 }

@@ -8,6 +8,7 @@ use super::{
     measure,
     report::{Contender, Metric},
     runs::Runs,
+    usage::Usage,
     wire,
     workload::{self, Job},
 };
@@ -56,11 +57,10 @@ impl Growth<'_> {
 
     /// The CPU seconds of all nodes for a unit of work, in each round. `work` returns its units.
     pub(super) fn cpu_per_unit(&self, nodes: &[Broker], mut work: impl FnMut() -> Outcome<f64>) -> Outcome<Vec<f64>> {
-        let cpu = || nodes.iter().map(|node| measure::cpu_of(node.pid())).sum::<Outcome<Duration>>();
         let round = |_| {
-            let before = cpu()?;
+            let usage = Usage::of_nodes(nodes)?;
             let units = work()?;
-            Ok(cpu()?.saturating_sub(before).as_secs_f64() / units)
+            Ok(usage.spent()?.cpu_seconds / units)
         };
         (0..self.rounds).map(round).collect()
     }
@@ -174,9 +174,9 @@ fn first_retention(growth: &mut Growth<'_>) -> Outcome {
         let mut broker = growth.start(1)?.remove(0);
         growth.fill(&mut broker, 1 << 20, segments, &[("old", PARTITIONS)])?;
 
-        let (cpu_before, read_before) = (measure::cpu_of(broker.pid())?, measure::bytes_read_by(broker.pid())?);
+        let (usage, read_before) = (Usage::of(&[broker.pid()])?, measure::bytes_read_by(broker.pid())?);
         sleep(WINDOW);
-        let seconds = measure::cpu_of(broker.pid())?.saturating_sub(cpu_before).as_secs_f64();
+        let seconds = usage.spent()?.cpu_seconds;
         cpu.push((id, vec![seconds * 1e3 / f64::from(PARTITIONS)]));
         read.push((id, vec![(measure::bytes_read_by(broker.pid())? - read_before) / 1e3 / f64::from(PARTITIONS)]));
         broker.kill()?;

@@ -1,11 +1,11 @@
 //! What Linux says about a process: `/proc/<pid>/stat`, `status` and `io`.
 
-use std::{collections::BTreeMap, ffi::OsString, fs, time::Duration};
+use std::{fs, time::Duration};
 
 use crate::shell::Outcome;
 
 /// The unit of CPU times in `/proc`: USER_HZ is 100 on every architecture this runs on.
-const TICK: Duration = Duration::from_millis(10);
+pub(super) const TICK: Duration = Duration::from_millis(10);
 
 /// User and system time of all threads of a process, those that have ended included.
 pub(crate) fn cpu_of(pid: u32) -> Outcome<Duration> {
@@ -69,38 +69,19 @@ pub(crate) struct Footprint {
     /// The part that belongs to no file. The kernel can take the rest back, and decides how much of a program it maps.
     pub(crate) anonymous_megabytes: f64,
     pub(crate) threads: f64,
-    /// The context switches of each living thread, since it began.
-    context_switches: BTreeMap<OsString, f64>,
-}
-
-impl Footprint {
-    /// The context switches since `before`. Those of threads that have ended are unknown.
-    pub(crate) fn context_switches_since(&self, before: &Self) -> f64 {
-        let earlier = |thread| before.context_switches.get(thread).copied().unwrap_or(0.0);
-        self.context_switches.iter().map(|(thread, count)| count - earlier(thread)).sum()
-    }
 }
 
 /// The footprint of a process now.
 pub(crate) fn footprint_of(pid: u32) -> Outcome<Footprint> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let mut context_switches = BTreeMap::new();
-    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
-        let task = task?;
-        // A thread may end between the listing and the reading.
-        let Ok(status) = fs::read_to_string(task.path().join("status")) else { continue };
-        let counts = ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"].map(|key| number_in(&status, key));
-        context_switches.insert(task.file_name(), counts.into_iter().flatten().sum());
-    }
     Ok(Footprint {
         resident_megabytes: number_in(&status, "VmRSS").ok_or("no VmRSS")? * 1024.0 / 1e6,
         anonymous_megabytes: number_in(&status, "RssAnon").ok_or("no RssAnon")? * 1024.0 / 1e6,
         threads: number_in(&status, "Threads").ok_or("no Threads")?,
-        context_switches,
     })
 }
 
-fn number_in(status: &str, key: &str) -> Option<f64> {
+pub(super) fn number_in(status: &str, key: &str) -> Option<f64> {
     let value = status.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?;
     value.split_whitespace().next()?.parse().ok()
 }

@@ -126,7 +126,7 @@ fn mirror_maker(growth: &mut Growth<'_>, source: &Source) -> Outcome {
         ("CPU of the copier", "s/GB", spent.cpu_seconds / gigabytes),
         ("peak memory of the copier", "MB resident", early_peak.max(late_peak)),
         ("throughput", "MB/s", gigabytes * 1e3 / spent.seconds),
-        ("JIT compilers", "% of a core", spent.compiler_seconds / spent.seconds * 100.0),
+        ("JIT compilers", "% of a core", spent.compilers_percent_of_a_core()),
         ("CPU of MirrorMaker's target", "s/GB", spent_by_target.cpu_seconds / gigabytes),
     ];
     record(growth, Contender::KafkaWarm, "W71", &figures);

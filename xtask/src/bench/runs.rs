@@ -10,7 +10,6 @@ use super::{
     coordinators::Load,
     device, machine, measure,
     report::{Contender, Metric, Report, percentile},
-    usage::Usage,
     wire,
     workload::{self, Figure, Job, Workload},
 };
@@ -76,23 +75,25 @@ impl Runs {
         }
         self.prepare_memory(broker, workload)?;
 
-        let (usage, fetched_before) = (Usage::of(&[broker.pid()])?, measure::bytes_fetched_by(broker.pid())?);
+        let fetched_before = measure::bytes_fetched_by(broker.pid())?;
         let run = self.drive(broker, workload)?;
-        let spent = usage.spent()?;
         let fetched_share = (measure::bytes_fetched_by(broker.pid())? - fetched_before) / 1e9 / run.gigabytes;
         self.verify(workload, &run, fetched_share)?;
 
         let Turn { contender, round } = turn;
-        let broker_cpu = run.broker_cpu.as_secs_f64();
+        let broker_cpu = run.broker.cpu_seconds;
         let mut add = |name, unit, value| {
             self.report.add(contender, round, Metric { workload: workload.id, name, unit }, value);
         };
+        if contender != Contender::Milena {
+            add("JIT compilers", "% of a core", run.broker.compilers_percent_of_a_core());
+        }
         match workload.figure {
             Figure::PerGigabyte | Figure::PerGigabyteFromDevice => {
                 add("broker CPU", "s/GB", broker_cpu / run.gigabytes);
                 add("throughput", "MB/s", run.gigabytes * 1e3 / run.elapsed.as_secs_f64());
                 add("client CPU", "s/GB", run.client_cpu.as_secs_f64() / run.gigabytes);
-                add("outside the kernel", "% of their CPU", spent.percent_outside_the_kernel());
+                add("outside the kernel", "% of their CPU", run.broker.percent_outside_the_kernel());
                 if workload.reads().is_some() {
                     add("not in the page cache", "%", fetched_share * 100.0);
                 }

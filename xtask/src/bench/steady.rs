@@ -189,13 +189,14 @@ impl Step {
         add("outside the kernel", "% of their CPU", self.brokers.percent_outside_the_kernel());
         add("producer to consumer p50", "ms", self.p50_ms);
         add("producer to consumer p99", "ms", self.p99_ms);
-        add("wake-ups", "per record", self.if_sustained(self.brokers.wake_ups / self.records));
+        add("voluntary switches", "per record", self.if_sustained(self.brokers.voluntary_switches / self.records));
+        add("preemptions", "per record", self.if_sustained(self.brokers.preemptions / self.records));
         add("client CPU", "% of a core", clients);
         if self.is_overloaded() {
             add("CPU in overload", "% of a core", brokers);
         }
         if contender != Contender::Milena {
-            add("JIT compilers", "% of a core", self.brokers.compiler_seconds / self.brokers.seconds * 100.0);
+            add("JIT compilers", "% of a core", self.brokers.compilers_percent_of_a_core());
         }
     }
 

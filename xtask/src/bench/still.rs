@@ -1,14 +1,12 @@
 //! The two workloads without a client: idle (W17) and start (W18).
 
-use std::{
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{thread::sleep, time::Duration};
 
 use super::{
     brokers::{Broker, Started},
     measure,
     report::{Contender, Metric, Report},
+    usage::Usage,
 };
 use crate::shell::Outcome;
 
@@ -23,26 +21,27 @@ pub(crate) enum Idle {
 
 /// Watches idle brokers for `window`, all at the same time.
 pub(crate) fn idle(report: &mut Report, idle: Idle, window: Duration, brokers: &[(Contender, &Broker)]) -> Outcome {
-    let look = |broker: &Broker| -> Outcome<_> {
-        Ok((measure::cpu_of(broker.pid())?, measure::footprint_of(broker.pid())?, Instant::now()))
-    };
-    let before = brokers.iter().map(|(_, broker)| look(broker)).collect::<Outcome<Vec<_>>>()?;
+    let before = brokers.iter().map(|(_, broker)| Usage::of(&[broker.pid()])).collect::<Outcome<Vec<_>>>()?;
     sleep(window);
-    for (&(contender, broker), (cpu_before, footprint_before, then)) in brokers.iter().zip(before) {
-        let (cpu, footprint, now) = look(broker)?;
-        let seconds = (now - then).as_secs_f64();
-        let [memory, threads, busy, switches] = match idle {
-            Idle::Fresh => ["memory", "threads", "CPU, idle", "context switches"],
-            Idle::AfterLoad => {
-                ["memory after load", "threads after load", "CPU, idle after load", "context switches after load"]
-            }
+    for (&(contender, broker), usage) in brokers.iter().zip(before) {
+        let (spent, footprint) = (usage.spent()?, measure::footprint_of(broker.pid())?);
+        let [memory, threads, busy, switches, preemptions] = match idle {
+            Idle::Fresh => ["memory", "threads", "CPU, idle", "voluntary switches", "preemptions"],
+            Idle::AfterLoad => [
+                "memory after load",
+                "threads after load",
+                "CPU, idle after load",
+                "voluntary switches after load",
+                "preemptions after load",
+            ],
         };
         let mut add = |name, unit, value| report.add(contender, None, Metric { workload: "W17", name, unit }, value);
         add(memory, "MB resident", footprint.resident_megabytes);
         add(memory, "MB anonymous", footprint.anonymous_megabytes);
         add(threads, "count", footprint.threads);
-        add(busy, "% of a core", cpu.saturating_sub(cpu_before).as_secs_f64() / seconds * 100.0);
-        add(switches, "per second", footprint.context_switches_since(&footprint_before) / seconds);
+        add(busy, "% of a core", spent.percent_of_a_core());
+        add(switches, "per second", spent.voluntary_switches / spent.seconds);
+        add(preemptions, "per second", spent.preemptions / spent.seconds);
     }
     Ok(())
 }

@@ -69,7 +69,10 @@ pub(super) const TABLE: &[Row] = &[
     row("W46", RATE, "records with a p99 below 20 ms"),
     row("W41", CORE, "one partition, 500 records/s"),
     row("W41", P50, ""),
+    // Some runs have only this sum of the next two figures.
     row("W41", ("wake-ups", "per record"), ""),
+    row("W41", ("voluntary switches", "per record"), ""),
+    row("W41", ("preemptions", "per record"), ""),
     row("W41", ("system calls", "per record"), ""),
     row("W41/low", CORE, "100 records/s"),
     row("W41/java", CORE, "500 records/s with Java clients"),
