@@ -1,8 +1,10 @@
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.BitSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Scanner;
 import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import org.apache.kafka.clients.admin.Admin;
@@ -16,11 +18,10 @@ import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
- * The client of the benchmark's W36: eight share consumers accept all records of one partition. Arguments: the broker, the topic, and
- * rising numbers of records, of which the last one is the size of the topic.
+ * The client of the benchmark's W36: eight share consumers accept all records of one partition. Arguments: the broker and the topic.
  *
- * <p>It prints a number when the broker has confirmed so many records. It exits with 0 only if the broker has confirmed each record
- * exactly once, and reports no lag.
+ * <p>Each line of input is a step: a number of records. When the broker has confirmed so many more, the program prints a line and the
+ * consumers wait. At the end of its input, it exits with 0 only if the broker has confirmed each record exactly once, and reports no lag.
  */
 public class ShareLoad {
     private static final int CONSUMERS = 8;
@@ -29,15 +30,14 @@ public class ShareLoad {
 
     private static final CountDownLatch STARTED = new CountDownLatch(CONSUMERS);
     private static final BitSet ACCEPTED = new BitSet();
-    private static final List<Integer> MARKS = new ArrayList<>();
+    /** The records of all steps so far. */
+    private static int wanted;
     private static int count;
-    private static volatile boolean isDone;
+    private static boolean isDone;
 
     public static void main(String[] arguments) throws Exception {
         String broker = arguments[0];
         String topic = arguments[1];
-        List.of(arguments).subList(2, arguments.length).forEach(mark -> MARKS.add(Integer.valueOf(mark)));
-        int records = MARKS.get(MARKS.size() - 1);
         Thread.setDefaultUncaughtExceptionHandler((thread, e) -> fail(e));
 
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", broker))) {
@@ -49,16 +49,45 @@ public class ShareLoad {
                 consumers.add(new Thread(() -> consume(broker, topic)));
             }
             consumers.forEach(Thread::start);
-            long giveUp = System.currentTimeMillis() + PATIENCE_MS;
-            for (Thread consumer : consumers) {
-                consumer.join(Math.max(1, giveUp - System.currentTimeMillis()));
+            var steps = new Scanner(System.in, StandardCharsets.US_ASCII);
+            while (steps.hasNextInt()) {
+                step(steps.nextInt());
             }
-            require(isDone && ACCEPTED.nextClearBit(0) == records, "only " + count + " records were accepted");
+
+            finish();
+            for (Thread consumer : consumers) {
+                consumer.join();
+            }
+            require(ACCEPTED.nextClearBit(0) == wanted, "only " + count + " records were accepted");
 
             var offsets = admin.listShareGroupOffsets(Map.of(GROUP, new ListShareGroupOffsetsSpec())).partitionsToOffsetInfo(GROUP);
             var stored = offsets.get().get(new TopicPartition(topic, 0));
             require(stored.lag().orElseThrow() == 0, "the broker has stored " + stored);
         }
+    }
+
+    private static synchronized void step(int records) throws InterruptedException {
+        wanted += records;
+        ShareLoad.class.notifyAll();
+        long giveUp = System.currentTimeMillis() + PATIENCE_MS;
+        while (count < wanted) {
+            require(System.currentTimeMillis() < giveUp, "only " + count + " records were accepted");
+            ShareLoad.class.wait(1000);
+        }
+        System.out.println(count);
+    }
+
+    private static synchronized void finish() {
+        isDone = true;
+        ShareLoad.class.notifyAll();
+    }
+
+    /** Waits until a step needs records. Returns false after the last step. */
+    private static synchronized boolean awaitStep() throws InterruptedException {
+        while (count >= wanted && !isDone) {
+            ShareLoad.class.wait();
+        }
+        return !isDone;
     }
 
     private static void consume(String broker, String topic) {
@@ -77,7 +106,7 @@ public class ShareLoad {
             STARTED.await();
 
             // Each poll accepts the records of the one before.
-            while (!isDone) {
+            while (awaitStep()) {
                 consumer.poll(Duration.ofMillis(100));
             }
         } catch (InterruptedException e) {
@@ -97,10 +126,9 @@ public class ShareLoad {
             count += ofPartition.size();
         }
 
-        while (!MARKS.isEmpty() && count >= MARKS.get(0)) {
-            System.out.println(MARKS.remove(0));
+        if (count >= wanted) {
+            ShareLoad.class.notifyAll();
         }
-        isDone = MARKS.isEmpty();
     }
 
     private static void require(boolean holds, String otherwise) {

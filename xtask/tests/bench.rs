@@ -6,7 +6,7 @@ use std::{fs, path::Path, process::Command};
 
 use serde_json::Value;
 
-const WORKLOADS: [&str; 20] = [
+const WORKLOADS: [&str; 23] = [
     "W1",
     "W1/16",
     "W3",
@@ -27,9 +27,12 @@ const WORKLOADS: [&str; 20] = [
     "W43",
     "W44",
     "W47",
+    "W48",
+    "W-TLS",
+    "W-TLS/fetch",
 ];
 /// These start brokers of their own, and a smoke run leaves Kafka out.
-const ON_MILENA_ONLY: &str = "W20 W-TLS W-TLS/fetch W40 W40/java W41 W42 W42/10000 W45/lz4 W45/zstd W46";
+const ON_MILENA_ONLY: &str = "W20 W40 W40/java W41 W42 W42/10000 W45/lz4 W45/zstd W46";
 
 /// Runs the benchmark. Returns its output, and the rows of its JSON file.
 fn smoke_run(options: &[&str]) -> (String, Vec<Value>) {

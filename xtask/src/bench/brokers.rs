@@ -91,7 +91,7 @@ pub(crate) struct Broker {
     child: Child,
     dir: PathBuf,
     address: SocketAddr,
-    /// The listener with TLS, which clients use if there is one.
+    /// The listener with TLS, if there is one.
     tls_port: Option<u16>,
     /// The addresses of all nodes of its cluster.
     cluster: Vec<SocketAddr>,
@@ -188,12 +188,6 @@ impl Broker {
     pub(crate) fn resume(&mut self) -> Outcome {
         pinned::signal(self.pid(), "CONT")?;
         self.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))
-    }
-
-    /// Ends the broker as an operator would, and removes its directory.
-    pub(crate) fn stop(mut self) -> Outcome {
-        self.terminate()?;
-        Ok(fs::remove_dir_all(&self.dir)?)
     }
 
     /// Ends the broker as an operator would.

@@ -125,11 +125,11 @@ impl Client {
         command
     }
 
-    /// The client with the address of a broker.
-    fn command(&self, broker: &Broker) -> Command {
-        let program = if broker.tls_port().is_some() { &self.program_with_tls } else { &self.program };
+    /// The client with the address of a broker, or with that of its listener with TLS.
+    fn command(&self, broker: &Broker, tls_port: Option<u16>) -> Command {
+        let program = if tls_port.is_some() { &self.program_with_tls } else { &self.program };
         let (mut command, mut address) = (pinned::command(pinned::CLIENT_CORE, program), broker.address());
-        if let Some(port) = broker.tls_port() {
+        if let Some(port) = tls_port {
             address.set_port(port);
             command.args(["-X", "security.protocol=ssl", "-X", &format!("ssl.ca.location={}", pem_file("ca"))]);
         }
@@ -160,10 +160,23 @@ impl Client {
         run(command.args(["--topic", topic, "--count", &count.to_string()]))
     }
 
-    /// Does `job` on `topic`. `amount` is that of messages, or of seconds if it coordinates. A consumer reads everything if it is 0.
+    /// Does `job` on `topic`. `amount` is that of messages, or of seconds if it coordinates.
     pub(crate) fn run(&self, broker: &Broker, topic: &str, partitions: i32, job: &Job, amount: u64) -> Outcome<Run> {
+        self.run_at(broker, None, topic, partitions, job, amount)
+    }
+
+    /// The same, with TLS if there is a port for it.
+    pub(crate) fn run_at(
+        &self,
+        broker: &Broker,
+        tls_port: Option<u16>,
+        topic: &str,
+        partitions: i32,
+        job: &Job,
+        amount: u64,
+    ) -> Outcome<Run> {
         let latencies = self.dir.join("latencies");
-        let mut command = self.command(broker);
+        let mut command = self.command(broker, tls_port);
         command.args(["-t", topic]);
         // The statistics list every partition: those of many cost more than the workload.
         if partitions <= STATISTICS_PARTITIONS_MAX {
@@ -184,9 +197,10 @@ impl Client {
             }
             Job::ReadBack { .. } => {
                 command.args(["-C", "-o", "beginning", "-e"]);
-                if amount > 0 {
-                    // By default a client whose queue is full fetches nothing for a second.
-                    command.args(["-c", &amount.to_string(), "-X", "fetch.queue.backoff.ms=10"]);
+                command.args(["-c", &amount.to_string()]);
+                // By default a client whose queue is full fetches nothing for a second. The system's librdkafka may lack this key.
+                if tls_port.is_none() {
+                    command.args(["-X", "fetch.queue.backoff.ms=10"]);
                 }
                 for partition in 0..partitions {
                     command.args(["-p", &partition.to_string()]);

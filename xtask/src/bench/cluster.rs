@@ -1,6 +1,7 @@
-//! W40 to W42, W45 and W46: three nodes on the broker's core, with three replicas of everything.
+//! W20, W40 to W42, W45 and W46: three nodes on the broker's core, with three replicas of everything.
 //!
-//! Each program gets one cluster for all of them. Kafka goes first: where it is overloaded, both are also measured at a lower rate.
+//! Each program gets one cluster for all of them. The clusters run one after the other: paused nodes would take each other for
+//! dead, and three idle JVMs disturb other programs on their core.
 
 use std::{
     thread::sleep,
@@ -9,17 +10,21 @@ use std::{
 
 use super::{
     brokers::{Broker, Program},
-    measure, pinned,
+    machine, measure,
     report::{Contender, Metric},
     runs::Runs,
     steady::{Clients, Library, Load},
     usage::Usage,
+    warm_up::{self, Cost},
     wire,
+    workload::REPLICATED,
 };
 use crate::shell::{Outcome, say};
 
 const NODES: usize = 3;
-const READING_SECONDS: f64 = 7.0;
+const READING_SECONDS: f64 = 3.0;
+const WARM_UP_READING_SECONDS: f64 = 5.0;
+const WARM_UP_LIMIT: Duration = Duration::from_mins(8);
 
 pub(super) const WIDE: Load = Load {
     id: "W40",
@@ -50,7 +55,7 @@ const ZSTD: Load = Load {
     ..LZ4
 };
 
-/// Each load, and the rate of its `/low` variant.
+/// Each load, and the rate of its `/low` variant. That one compares the brokers even if one of them does not sustain the full rate.
 const LOADS: [(Load, u32); 8] = [
     (WIDE, 200),
     (Load { id: "W40/java", library: Library::Java, ..WIDE }, 200),
@@ -69,15 +74,15 @@ const LATENCY_LIMIT_MS: f64 = 20.0;
 const FIRST_RATE: u32 = 1000;
 const LOWEST_RATE: u32 = 60;
 const SEARCH_STEPS: usize = 7;
-const SEARCH_STEP_SECONDS: f64 = 2.5;
+const SEARCH_STEP_SECONDS: f64 = 1.5;
 
 pub(super) fn ids() -> impl Iterator<Item = &'static str> {
-    LOADS.into_iter().map(|(load, _)| load.id).chain([IDLE, IDLE_WITH_MANY, HIGHEST_RATE])
+    LOADS.into_iter().map(|(load, _)| load.id).chain([REPLICATED.id, IDLE, IDLE_WITH_MANY, HIGHEST_RATE])
 }
 
 /// Runs the workloads in `wanted` on a cluster of each program.
 pub(super) fn run(runs: &mut Runs, programs: &[(Contender, &Program)], rounds: u32, wanted: &[&str]) -> Outcome {
-    for &(contender, program) in programs.iter().rev() {
+    for &(contender, program) in programs {
         if contender == Contender::Milena || wanted != [IDLE_WITH_MANY] {
             let outcome = Cluster::start(runs, contender, program, rounds).and_then(|it| it.run(runs, wanted));
             runs.conclude(&format!("three nodes, {contender:?}"), outcome)?;
@@ -102,7 +107,7 @@ impl Cluster {
 
     fn run(self, runs: &mut Runs, wanted: &[&str]) -> Outcome {
         if self.contender != Contender::Milena {
-            self.warm_up(runs)?;
+            self.warm_up(runs, wanted)?;
         }
 
         let mut attempt = |id: &str, measure: &dyn Fn(&mut Runs) -> Outcome| {
@@ -116,6 +121,7 @@ impl Cluster {
         for (load, low_rate) in LOADS.iter().rev() {
             attempt(load.id, &|runs| self.steady(runs, load, *low_rate))?;
         }
+        attempt(REPLICATED.id, &|runs| (0..self.rounds).try_for_each(|_| self.bulk(runs, self.contender).map(drop)))?;
         attempt(HIGHEST_RATE, &|runs| self.highest_rate(runs))?;
         attempt(IDLE, &|runs| self.idle(runs, IDLE))?;
         // Three JVMs on one core would need many minutes to create them.
@@ -125,44 +131,69 @@ impl Cluster {
         self.nodes.into_iter().try_for_each(Broker::kill)
     }
 
-    /// A load of a fixed length. The JVMs may use both cores meanwhile, so that their compilers get further.
-    fn warm_up(&self, runs: &Runs) -> Outcome {
-        say("warming three JVMs up");
-        let pin = |cores: &str| self.nodes.iter().try_for_each(|node| pinned::move_threads(node.pid(), cores));
-        pin(&format!("{},{}", pinned::CLIENT_CORE, pinned::BROKER_CORE))?;
-
-        let times = if runs.brief { 1.0 } else { 4.0 };
-        for (load, seconds) in [(Load { rate: 2000, ..SINGLE }, 25.0), (WIDE, 20.0), (LZ4, 3.0), (ZSTD, 3.0)] {
-            Clients::start(runs, &self.nodes, &load)?.step(load.rate, seconds * times)?;
-        }
-        pin(pinned::BROKER_CORE)
+    fn warm_up(&self, runs: &mut Runs, wanted: &[&str]) -> Outcome {
+        let is_needed = |id: &&str| *id != IDLE_WITH_MANY && wanted.iter().any(|it| warm_up::warmed_by(it) == *id);
+        let read = |runs: &mut Runs, id: &str| {
+            let Some((load, _)) = LOADS.iter().find(|(load, _)| load.id == id) else {
+                return self.bulk(runs, Contender::KafkaWarming);
+            };
+            let step = Clients::start(runs, &self.nodes, load)?.step(load.rate, WARM_UP_READING_SECONDS)?;
+            Ok(Cost { value: step.brokers.cpu_seconds * 1e6 / step.records, unit: "µs/record" })
+        };
+        warm_up::run(runs, &self.nodes, &ids().filter(is_needed).collect::<Vec<_>>(), WARM_UP_LIMIT, read, |_| Ok(()))
     }
 
+    /// One reading of W20.
+    fn bulk(&self, runs: &mut Runs, contender: Contender) -> Outcome<Cost> {
+        if !runs.quick {
+            machine::write_back(&runs.dir)?;
+            machine::prime_memory(&runs.dir, runs.bytes_of(&REPLICATED.job) * (NODES as u64 + 1))?;
+        }
+        let usage = Usage::of_nodes(&self.nodes)?;
+        let run = runs.drive(&self.nodes[0], &REPLICATED)?;
+        let spent = usage.spent()?;
+
+        let (workload, cost) = (REPLICATED.id, Cost { value: spent.cpu_seconds / run.gigabytes, unit: "s/GB" });
+        say(&format!("{workload} {contender:?}: {:.2} CPU seconds a GB", cost.value));
+        let mut add = |name, unit, value| runs.report.add(contender, None, Metric { workload, name, unit }, value);
+        add("CPU of all brokers", cost.unit, cost.value);
+        add("throughput", "MB/s", run.gigabytes * 1e3 / run.elapsed.as_secs_f64());
+        if contender != Contender::Milena {
+            add("JIT compilers", "% of a core", spent.compilers_percent_of_a_core());
+        }
+        runs.delete_topics(&self.nodes[0], &[&REPLICATED]).map(|()| cost)
+    }
+
+    /// Measures a load at both of its rates. A smoke run leaves the lower one out.
     fn steady(&self, runs: &mut Runs, load: &Load, low_rate: u32) -> Outcome {
         let mut clients = Clients::start(runs, &self.nodes, load)?;
-        let is_sustained = self.readings(runs, &mut clients, load)?;
-
-        let low = Load { id: format!("{}/low", load.id).leak(), rate: low_rate, ..*load };
-        if !is_sustained || runs.report.has(low.id) {
-            self.readings(runs, &mut clients, &low)?;
+        self.readings(runs, &mut clients, load)?;
+        if runs.quick {
+            return Ok(());
         }
-        Ok(())
+        self.readings(runs, &mut clients, &Load { id: format!("{}/low", load.id).leak(), rate: low_rate, ..*load })
     }
 
-    /// Takes a reading in each round. Says whether the brokers sustained the rate; their first overload ends it.
-    fn readings(&self, runs: &mut Runs, clients: &mut Clients, load: &Load) -> Outcome<bool> {
+    /// Takes a reading in each round. The first overload ends them.
+    fn readings(&self, runs: &mut Runs, clients: &mut Clients, load: &Load) -> Outcome {
         for _ in 0..self.rounds {
             let step = clients.step(load.rate, READING_SECONDS)?;
             step.record(runs, self.contender, load.id);
             if step.is_overloaded() {
-                return Ok(false);
+                return Ok(());
             }
         }
-        clients.count_system_calls(runs, self.contender, load).map(|()| true)
+        // The performance page shows the system calls of this load only.
+        let counts = if load.id == SINGLE.id { self.rounds } else { 1 };
+        (0..counts).try_for_each(|_| clients.count_system_calls(runs, self.contender, load))
     }
 
     fn highest_rate(&self, runs: &mut Runs) -> Outcome {
         let mut clients = Clients::start(runs, &self.nodes, &Load { rate: FIRST_RATE, ..WIDE })?;
+        (0..self.rounds).try_for_each(|_| self.search_once(runs, &mut clients))
+    }
+
+    fn search_once(&self, runs: &mut Runs, clients: &mut Clients) -> Outcome {
         let rate = search(if runs.quick { 2 } else { SEARCH_STEPS }, |rate| {
             let mut step = clients.step(rate, SEARCH_STEP_SECONDS)?;
             // One pause of the machine can spoil a step this short.
@@ -195,20 +226,23 @@ impl Cluster {
     }
 
     fn idle(&self, runs: &mut Runs, workload: &'static str) -> Outcome {
-        let (settle, window) = if runs.quick { (0.0, 0.1) } else { (4.0, 10.0) };
+        let (settle, window) = if runs.quick { (0.0, 0.1) } else { (4.0, 5.0) };
         let pids: Vec<_> = self.nodes.iter().map(Broker::pid).collect();
         sleep(Duration::from_secs_f64(settle));
 
-        let usage = Usage::of(&pids)?;
-        sleep(Duration::from_secs_f64(window));
-        let spent = usage.spent()?;
+        for _ in 0..self.rounds {
+            let usage = Usage::of(&pids)?;
+            sleep(Duration::from_secs_f64(window));
+            let spent = usage.spent()?;
 
-        let resident = pids.iter().map(|pid| Ok(measure::footprint_of(*pid)?.resident_megabytes));
-        let mut add = |name, unit, value| runs.report.add(self.contender, None, Metric { workload, name, unit }, value);
-        add("CPU of all brokers", "% of a core", spent.percent_of_a_core());
-        add("voluntary switches", "per second", spent.voluntary_switches / spent.seconds);
-        add("preemptions", "per second", spent.preemptions / spent.seconds);
-        add("memory of all brokers", "MB resident", resident.sum::<Outcome<f64>>()?);
+            let resident = pids.iter().map(|pid| Ok(measure::footprint_of(*pid)?.resident_megabytes));
+            let mut add =
+                |name, unit, value| runs.report.add(self.contender, None, Metric { workload, name, unit }, value);
+            add("CPU of all brokers", "% of a core", spent.percent_of_a_core());
+            add("voluntary switches", "per second", spent.voluntary_switches / spent.seconds);
+            add("preemptions", "per second", spent.preemptions / spent.seconds);
+            add("memory of all brokers", "MB resident", resident.sum::<Outcome<f64>>()?);
+        }
         Ok(())
     }
 }

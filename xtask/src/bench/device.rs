@@ -12,6 +12,7 @@ use super::{
     report::Metric,
     runs::{Runs, Turn, topic_named},
     steady::light_p99_us,
+    warm_up::Cost,
     workload::Workload,
 };
 use crate::shell::Outcome;
@@ -23,12 +24,12 @@ pub(super) fn beside_a_reader(
     turn: Turn,
     workload: &Workload,
     read: &str,
-) -> Outcome {
+) -> Outcome<Cost> {
     let topic = topic_named(read);
     let log = broker.data().join(format!("{topic}-0"));
     let alone = light_p99_us(runs, broker)?;
 
-    machine::evict(&log)?;
+    machine::evict(&[&log])?;
     let (fetched_before, started) = (measure::bytes_fetched_by(broker.pid())?, Instant::now());
     let (mut reader, is_done) = (runs.client.background_reader(broker, &topic), AtomicBool::new(false));
     let mut keep_reading = || -> Outcome {
@@ -36,7 +37,7 @@ pub(super) fn beside_a_reader(
             if !reader.status()?.success() {
                 return Err("the reader failed".into());
             }
-            machine::evict(&log)?;
+            machine::evict(&[&log])?;
         }
         Ok(())
     };
@@ -62,5 +63,5 @@ pub(super) fn beside_a_reader(
     add("p99 beside the reader", "µs", beside);
     add("p99 beside the reader", "times that alone", beside / alone);
     add("read from the device", "MB/s", fetched / 1e6 / seconds);
-    Ok(())
+    Ok(Cost { value: beside, unit: "µs at p99" })
 }

@@ -1,6 +1,7 @@
 //! The machine under the benchmark: what it is, how fast it is just now, and its memory made ready.
 
 use std::{
+    ffi::OsStr,
     fs,
     path::Path,
     process::{Command, Stdio},
@@ -84,12 +85,12 @@ pub(crate) fn fill_page_cache(dir: &Path) -> Outcome {
     Ok(())
 }
 
-/// Drops the segments below `dir` from the page cache. With these operands `dd` calls `posix_fadvise`, which needs clean pages.
-pub(crate) fn evict(dir: &Path) -> Outcome {
+/// Drops the segments below `dirs` from the page cache. With these operands `dd` calls `posix_fadvise`, which needs clean pages.
+pub(crate) fn evict(dirs: &[impl AsRef<OsStr>]) -> Outcome {
     let mut find = Command::new("find");
-    find.arg(dir).args(["-name", "*.log", "-exec", "sync", "{}", ";"]);
-    find.args(["-exec", "dd", "if={}", "iflag=nocache", "count=0", "status=none", ";"]);
-    if find.status()?.success() { Ok(()) } else { Err(format!("cannot evict {}", dir.display()).into()) }
+    find.args(dirs).args(["-name", "*.log", "-exec", "sh", "-ec"]);
+    find.args([r#"sync "$@"; for file; do dd "if=$file" iflag=nocache count=0 status=none; done"#, "sh", "{}", "+"]);
+    if find.status()?.success() { Ok(()) } else { Err("cannot evict the segments".into()) }
 }
 
 /// Writes back what lies dirty in memory, so that one run does not pay for another's.

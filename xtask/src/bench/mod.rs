@@ -11,6 +11,7 @@ mod client;
 mod cluster;
 mod coordinators;
 mod device;
+mod dialogue;
 mod growth;
 mod link;
 mod machine;
@@ -19,7 +20,6 @@ mod mirroring;
 mod monitoring;
 pub(crate) mod page;
 mod pinned;
-mod replication;
 mod report;
 mod runs;
 mod session;
@@ -28,8 +28,8 @@ mod spread;
 mod steady;
 mod still;
 mod tiering;
-mod tls;
 mod usage;
+mod warm_up;
 mod wire;
 mod workload;
 
@@ -57,12 +57,20 @@ use session::Session;
 const IDLE_ID: &str = "W17";
 const START_ID: &str = "W18";
 
-/// The main workloads of `docs/performance.md`. Their runs are smaller, so that two rounds take a quarter of an hour.
-const PAGE: (&str, &str) =
-    ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47");
 /// The name and the workloads of each set.
-const SETS: [(&str, &str); 4] =
-    [PAGE, ("growth", "W50 W51 W52 W53"), ("tiering", "W60 W61 W62 W63"), ("mirroring", "W70 W71 W72 W73")];
+const SETS: [(&str, &str); 6] = [
+    (
+        "whole-page",
+        "W1 W1/16 W3 W4 W6 W8 W14 W14/10 W17 W18 W20 W22/1 W22/10 W22/100 W22/848/1 W22/848/10 W22/848/100 W24 W-TLS W-TLS/fetch \
+         W30 W31 W32 W33 W34 W35 W36 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47 W48 \
+         W50 W51 W52 W53 W60 W61 W62 W63 W70 W71 W72 W73",
+    ),
+    ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47"),
+    ("growth", "W50 W51 W52 W53"),
+    ("tiering", "W60 W61 W62 W63"),
+    ("mirroring", "W70 W71 W72 W73"),
+    ("W-TLS", "W-TLS W-TLS/fetch"),
+];
 
 /// Only a broker that hangs takes longer for anything. On a busy machine a JVM starts for a minute, and Kafka makes or
 /// deletes a thousand logs for another two, also before it stops.
@@ -71,7 +79,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`) or by a set (`page`, `growth`, `tiering`, `mirroring`). W30 to W36 and W50 to W73 run only if they are named.
+    /// Only these workloads, by their ids (`W1,W8`) or by a set (`whole-page`, `page`, `growth`, `tiering`, `mirroring`). W30 to W36 and W50 to W73 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.
@@ -83,6 +91,17 @@ pub(crate) struct Options {
     /// Without Apache Kafka.
     #[arg(long)]
     milena_only: bool,
+}
+
+impl Options {
+    fn rounds(&self) -> u32 {
+        if self.quick { 1 } else { self.rounds }
+    }
+
+    /// Whether Kafka runs only where `docs/performance.md` shows it.
+    fn is_for_page(&self) -> bool {
+        self.only.iter().any(|name| name == "page" || name == "whole-page")
+    }
 }
 
 /// Runs the benchmark, prints the table and writes `target/bench/<time>.json`. Says whether every workload ran.
@@ -99,8 +118,7 @@ pub(crate) fn run(options: &Options) -> Outcome<bool> {
 
 /// The ids that `--only` stands for.
 fn named(only: &[String]) -> Outcome<Vec<&str>> {
-    let apart = [IDLE_ID, START_ID, workload::REPLICATED.id, workload::ENCRYPTED[0].id];
-    let ids = workload::ALL.iter().map(|workload| workload.id).chain(apart).chain(cluster::ids());
+    let ids = workload::ALL.iter().map(|workload| workload.id).chain([IDLE_ID, START_ID]).chain(cluster::ids());
     let ids: Vec<_> = ids.chain(growth::ALL.map(|(id, ..)| id)).collect();
 
     let members = only.iter().map(|name| SETS.iter().find(|set| set.0 == name).map_or(name.as_str(), |set| set.1));
@@ -128,10 +146,10 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
     conditions.insert("librdkafka".to_owned(), json!(client.version()));
     conditions.insert("quick".to_owned(), json!(quick));
 
-    let (file, brief) = (dir.join(format!("{}.json", unix_seconds()?)), options.only.iter().any(|it| it == PAGE.0));
+    let file = dir.join(format!("{}.json", unix_seconds()?));
     say(&format!("the readings go to {}", shown(&file)));
-    let runs = Runs { client, dir, quick, brief, report: Report::default(), file, conditions };
-    Ok(Session { options, named, milena, kafka, runs, calibrations: Vec::new(), shared_kafka: None })
+    let runs = Runs { client, dir, quick, report: Report::default(), file, conditions };
+    Ok(Session { options, named, milena, kafka, runs, calibrations: Vec::new() })
 }
 
 /// The binary that `MILENA_BIN` names, or the `dist` build of this tree.

@@ -4,12 +4,16 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
+use super::warm_up::{self, Curve};
+
 /// Whose reading it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contender {
     /// Milena, release build.
     Milena,
-    /// A JVM that has moved many gigabytes.
+    /// A JVM during its warm-up. No median includes these readings.
+    KafkaWarming,
+    /// A JVM after its warm-up.
     KafkaWarm,
     /// A JVM that was started for this run.
     KafkaFresh,
@@ -17,7 +21,7 @@ pub(crate) enum Contender {
 
 const CONTENDERS: [Contender; 3] = [Contender::Milena, Contender::KafkaWarm, Contender::KafkaFresh];
 
-/// The reading of a broker that did not sustain the load. As the highest of all values, it is the median if half of them are such.
+/// The reading of a broker that did not sustain the load. One such round marks the whole figure.
 pub(crate) const OVERLOADED: f64 = f64::INFINITY;
 
 /// One figure of one run.
@@ -43,6 +47,7 @@ pub(crate) struct Metric {
 pub(crate) struct Report {
     readings: Vec<Reading>,
     dropped_rounds: BTreeSet<u32>,
+    pub(super) warm_ups: Vec<Curve>,
     /// What failed, and why.
     pub(crate) failures: Vec<String>,
 }
@@ -61,11 +66,6 @@ impl Report {
         self.readings.push(Reading { what, contender, round, value });
     }
 
-    /// Whether any broker has a reading of this workload.
-    pub(crate) fn has(&self, workload: &str) -> bool {
-        self.readings.iter().any(|reading| reading.what.workload == workload)
-    }
-
     /// Leaves the readings of a round out of all medians: the machine was not itself.
     pub(crate) fn drop_round(&mut self, round: u32) {
         self.dropped_rounds.insert(round);
@@ -75,7 +75,7 @@ impl Report {
     fn metrics(&self) -> Vec<Metric> {
         let mut metrics: Vec<Metric> = Vec::new();
         for reading in &self.readings {
-            if !metrics.contains(&reading.what) {
+            if reading.contender != Contender::KafkaWarming && !metrics.contains(&reading.what) {
                 metrics.push(reading.what);
             }
         }
@@ -89,10 +89,20 @@ impl Report {
         Summary::of(kept.map(|reading| reading.value).collect())
     }
 
+    /// Whether the warm-up of a workload ended before Kafka was warm.
+    fn stayed_cold(&self, workload: &str, kafka: Contender) -> bool {
+        kafka == Contender::KafkaWarm && warm_up::curve_of(&self.warm_ups, workload).is_some_and(|it| !it.is_warm())
+    }
+
     fn ratio(&self, metric: Metric, kafka: Contender) -> Option<f64> {
+        let mut compared = self.readings.iter().filter(|it| [Contender::Milena, kafka].contains(&it.contender));
+        let is_overloaded = compared.any(|it| it.what.workload == metric.workload && it.value.is_infinite());
+        if is_overloaded || self.stayed_cold(metric.workload, kafka) {
+            return None;
+        }
         let milena = self.summary(metric, Contender::Milena)?.median;
         let kafka = self.summary(metric, kafka)?.median;
-        (milena.is_normal() && kafka.is_finite()).then_some(kafka / milena)
+        milena.is_normal().then_some(kafka / milena)
     }
 
     /// The table, line by line.
@@ -104,8 +114,10 @@ impl Report {
         for metric in self.metrics() {
             let cells =
                 CONTENDERS.map(|contender| self.summary(metric, contender).map_or(String::new(), Summary::text));
-            let ratios = [Contender::KafkaWarm, Contender::KafkaFresh]
-                .map(|kafka| self.ratio(metric, kafka).map_or(String::new(), short));
+            let ratios = [Contender::KafkaWarm, Contender::KafkaFresh].map(|kafka| {
+                let otherwise = if self.stayed_cold(metric.workload, kafka) { "not warm" } else { "" };
+                self.ratio(metric, kafka).map_or(otherwise.to_owned(), short)
+            });
             let Metric { workload, name, unit } = metric;
             lines.push(format!("| {workload} | {name}, {unit} | {} | {} |", cells.join(" | "), ratios.join(" | ")));
         }
@@ -149,6 +161,7 @@ impl Report {
             "dropped_rounds": self.dropped_rounds,
             "failures": self.failures,
             "results": results,
+            "warm_ups": self.warm_ups,
             "readings": readings,
         })
     }
@@ -161,7 +174,7 @@ impl Summary {
         let middle = values.len() / 2;
         let median =
             if values.len() % 2 == 1 { values[middle] } else { f64::midpoint(values[middle - 1], values[middle]) };
-        Some(Self { median, min, max, runs: values.len() })
+        Some(Self { median: if max.is_infinite() { OVERLOADED } else { median }, min, max, runs: values.len() })
     }
 
     fn text(self) -> String {
@@ -197,7 +210,7 @@ pub(super) fn short(value: f64) -> String {
     }
 }
 
-fn numbers_in(id: &str) -> Vec<u32> {
+pub(super) fn numbers_in(id: &str) -> Vec<u32> {
     id.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok()).collect()
 }
 
@@ -234,7 +247,8 @@ mod tests {
     #[test]
     fn an_overloaded_broker_has_no_ratio() {
         use Contender::{KafkaWarm, Milena};
-        let report = report_of(&[(Milena, 0, 20.0), (KafkaWarm, 0, 60.0), (KafkaWarm, 1, OVERLOADED)]);
+        let report =
+            report_of(&[(Milena, 0, 20.0), (KafkaWarm, 0, 60.0), (KafkaWarm, 1, 60.0), (KafkaWarm, 2, OVERLOADED)]);
         assert_eq!(report.table()[2], "| W3 | broker CPU, µs/request | 20.0 | overloaded |  |  |  |");
         assert_eq!(report.json(&Map::new())["results"][0]["kafka_warm"]["overloaded"], true);
     }

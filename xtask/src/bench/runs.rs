@@ -9,24 +9,18 @@ use super::{
     client::{Client, Run},
     coordinators::Load,
     device, machine, measure,
-    report::{Contender, Metric, Report, percentile},
+    report::{Contender, Metric, OVERLOADED, Report, percentile},
+    steady::LATE_FROM_MS,
+    warm_up::Cost,
     wire,
-    workload::{self, Figure, Job, Workload},
+    workload::{self, BACKLOG, Figure, Job, Workload},
 };
 use crate::shell::{Outcome, say};
 
 /// A run that appends less than this uses no memory to speak of.
 const PRIMED_FROM_BYTES: u64 = 100_000_000;
-/// Most of the load goes through W1 (12 GB), and some through each other path.
-const WARM_UP: &[&str] =
-    &["W1", "W1", "W1", "W1", "W6", "W3", "W4", "W44", "W14", "W22/10", "W22/100", "W22/848/10", "W22/848/100"];
-/// The same 12 GB in the smaller runs of the set `page`, and only the paths of that set.
-const BRIEF_WARM_UP: &[&str] = &["W1", "W1", "W1", "W1", "W1", "W1", "W1", "W1", "W6", "W4", "W44", "W14", "W14"];
 /// A read counts as one from the device if the broker fetched at least this share of the records from there.
 const FETCHED_SHARE_MIN: f64 = 0.9;
-/// Unmeasured runs of a workload that has brokers of its own.
-const WARM_UP_RUNS: usize = 4;
-const QUICK_WARM_UP: &[&str] = &["W1"];
 /// The partitions that a topic has at most in a smoke run: a JVM that has just been started takes long for a thousand.
 const QUICK_PARTITIONS: i32 = 16;
 /// Longer than `log.segment.delete.delay.ms` of both brokers.
@@ -44,8 +38,6 @@ pub(crate) struct Runs {
     pub(crate) client: Client,
     pub(crate) dir: PathBuf,
     pub(crate) quick: bool,
-    /// Whether the runs are smaller, as in the set `page`.
-    pub(crate) brief: bool,
     pub(crate) report: Report,
     /// The JSON of the report.
     pub(crate) file: PathBuf,
@@ -65,8 +57,11 @@ impl Runs {
         Ok(fs::rename(unfinished, &self.file)?)
     }
 
-    /// Drives a workload and records what it cost. What it reads back must have been written.
-    pub(crate) fn measure(&mut self, broker: &Broker, turn: Turn, workload: &'static Workload) -> Outcome {
+    /// Drives a workload, and records what it cost.
+    pub(super) fn measure(&mut self, broker: &Broker, turn: Turn, workload: &Workload) -> Outcome<Cost> {
+        if let Some(of) = workload.reads() {
+            self.fill_if_empty(broker, workload::named(of)?)?;
+        }
         if !self.quick {
             machine::write_back(&self.dir)?;
         }
@@ -81,16 +76,17 @@ impl Runs {
         self.verify(workload, &run, fetched_share)?;
 
         let Turn { contender, round } = turn;
-        let broker_cpu = run.broker.cpu_seconds;
+        let cost = cost_of(workload.figure, &run);
+        let is_late = workload.figure == Figure::Latency && percentile(&run.latencies_us, 0.5) > LATE_FROM_MS * 1e3;
         let mut add = |name, unit, value| {
             self.report.add(contender, round, Metric { workload: workload.id, name, unit }, value);
         };
+        add("broker CPU", cost.unit, if is_late { OVERLOADED } else { cost.value });
         if contender != Contender::Milena {
             add("JIT compilers", "% of a core", run.broker.compilers_percent_of_a_core());
         }
         match workload.figure {
             Figure::PerGigabyte | Figure::PerGigabyteFromDevice => {
-                add("broker CPU", "s/GB", broker_cpu / run.gigabytes);
                 add("throughput", "MB/s", run.gigabytes * 1e3 / run.elapsed.as_secs_f64());
                 add("client CPU", "s/GB", run.client_cpu.as_secs_f64() / run.gigabytes);
                 add("outside the kernel", "% of their CPU", run.broker.percent_outside_the_kernel());
@@ -99,7 +95,6 @@ impl Runs {
                 }
             }
             Figure::PerRequest => {
-                add("broker CPU", "µs/request", broker_cpu * 1e6 / run.requests);
                 add("requests", "per second", run.requests / run.elapsed.as_secs_f64());
                 add("client CPU", "µs/request", run.client_cpu.as_secs_f64() * 1e6 / run.requests);
             }
@@ -107,7 +102,6 @@ impl Runs {
                 for (name, share) in [("ack p50", 0.5), ("ack p99", 0.99), ("ack p99.9", 0.999), ("ack max", 1.0)] {
                     add(name, "µs", percentile(&run.latencies_us, share));
                 }
-                add("broker CPU", "µs/message", broker_cpu * 1e6 / run.messages);
                 // What Milena's users get on stable storage, Kafka's get from memory unless they ask.
                 if matches!((workload.id, contender), ("W24", Contender::Milena) | ("W8", Contender::KafkaWarm)) {
                     let what = Metric { workload: "W24/W8", name: "ack p99, Kafka's by default (W8)", unit: "µs" };
@@ -118,23 +112,30 @@ impl Runs {
                 add("transactions", "per second", run.requests / run.elapsed.as_secs_f64());
                 add("commit p50", "ms", percentile(&run.latencies_us, 0.5) / 1e3);
                 add("commit p99", "ms", percentile(&run.latencies_us, 0.99) / 1e3);
-                add("broker CPU", "µs/transaction", broker_cpu * 1e6 / run.requests);
             }
             Figure::PerRebalance => {
                 add("stable after a join", "ms", percentile(&run.latencies_us, 0.5) / 1e3);
                 add("stable after a leave", "ms", percentile(&run.leave_latencies_us, 0.5) / 1e3);
-                add("broker CPU", "ms/rebalance", broker_cpu * 1e3 / run.requests);
             }
         }
         describe(workload, contender, &run);
+        Ok(cost)
+    }
+
+    /// Lets `writer` fill its topic, unless it has done so.
+    fn fill_if_empty(&self, broker: &Broker, writer: &Workload) -> Outcome {
+        let ends = wire::ends(broker.address(), &topic_of(writer), self.partitions_of(writer))?;
+        if ends.values().all(|end| *end == 0) {
+            self.drive(broker, writer)?;
+        }
         Ok(())
     }
 
     /// Brings the page cache into the state in which a workload begins.
     fn prepare_memory(&self, broker: &Broker, workload: &Workload) -> Outcome {
-        let log = broker.data().join(format!("{}-0", topic_of(workload)));
+        let log = |partition| broker.data().join(format!("{}-{partition}", topic_of(workload)));
         if workload.figure == Figure::PerGigabyteFromDevice {
-            return machine::evict(&log);
+            return machine::evict(&(0..self.partitions_of(workload)).map(log).collect::<Vec<_>>());
         }
         if self.quick {
             return Ok(());
@@ -145,7 +146,7 @@ impl Runs {
             machine::prime_memory(&self.dir, bytes + bytes / 4)?;
         }
         if workload.reads().is_some() {
-            machine::fill_page_cache(&log)?;
+            machine::fill_page_cache(&log(0))?;
         }
         Ok(())
     }
@@ -169,47 +170,21 @@ impl Runs {
 
     /// Creates the workload's topic, unless it reads another's, and lets the client work on it.
     pub(crate) fn drive(&self, broker: &Broker, workload: &Workload) -> Outcome<Run> {
-        let topic = topic_of(workload);
-        let partitions = if self.quick { workload.partitions.min(QUICK_PARTITIONS) } else { workload.partitions };
-        if !matches!(workload.job, Job::ReadBack { .. }) {
+        let (topic, partitions) = (topic_of(workload), self.partitions_of(workload));
+        let amount = if let Some(of) = workload.reads() {
+            self.amount_of(&workload::named(of)?.job)
+        } else {
             wire::create_topic(broker.cluster(), &topic, partitions, workload.topic)?;
-        }
-        self.client.run(broker, &topic, partitions, &workload.job, self.amount_of(&workload.job))
+            self.amount_of(&workload.job)
+        };
+        let tls_port = workload.is_encrypted().then(|| broker.tls_port().ok_or("no listener with TLS")).transpose()?;
+        self.client.run_at(broker, tls_port, &topic, partitions, &workload.job, amount)
     }
 
-    /// Drives unmeasured load through every path, W1 most of all. How many gigabytes that was.
-    pub(crate) fn warm_up(&self, broker: &Broker) -> Outcome<f64> {
-        let mut gigabytes = 0.0;
-        let mut topics = BTreeSet::new();
-        let ids = if self.brief { BRIEF_WARM_UP } else { WARM_UP };
-        for id in if self.quick { QUICK_WARM_UP } else { ids } {
-            let workload = workload::named(id)?;
-            if !topics.insert(topic_of(workload)) && matches!(workload.job, Job::Produce { .. }) {
-                wire::delete_topic(broker.address(), &topic_of(workload))?;
-            }
-            gigabytes += self.drive(broker, workload)?.gigabytes;
-        }
-        self.delete(broker, &topics)?;
-        Ok(gigabytes)
-    }
-
-    /// Warms up a JVM that will see only these workloads.
-    pub(crate) fn warm_up_with(&self, broker: &Broker, workloads: &[&Workload]) -> Outcome {
-        for _ in 0..WARM_UP_RUNS {
-            workloads.iter().try_for_each(|workload| self.drive(broker, workload).map(drop))?;
-            self.delete_topics(broker, workloads)?;
-        }
-        Ok(())
-    }
-
-    /// Deletes what these workloads used, and waits until it is gone.
+    /// Deletes the topics of these workloads, except that of [`BACKLOG`], and waits until they are gone.
     pub(crate) fn delete_topics(&self, broker: &Broker, workloads: &[&Workload]) -> Outcome {
         let mut topics: BTreeSet<_> = workloads.iter().map(|workload| topic_of(workload)).collect();
-        topics.extend(workloads.iter().filter_map(|workload| workload.reads()).map(topic_named));
-        self.delete(broker, &topics)
-    }
-
-    fn delete(&self, broker: &Broker, topics: &BTreeSet<String>) -> Outcome {
+        topics.remove(&topic_of(&BACKLOG));
         topics.iter().try_for_each(|topic| wire::delete_topic(broker.address(), topic))?;
         if !self.quick {
             sleep(DELETED_AFTER);
@@ -217,16 +192,17 @@ impl Runs {
         Ok(())
     }
 
+    fn partitions_of(&self, workload: &Workload) -> i32 {
+        if self.quick { workload.partitions.min(QUICK_PARTITIONS) } else { workload.partitions }
+    }
+
     /// Messages to produce, or seconds.
     fn amount_of(&self, job: &Job) -> u64 {
         match *job {
             Job::Produce { quick_messages, .. } if self.quick => quick_messages,
-            Job::Produce { messages, rate: None, .. } if self.brief => messages / 2,
-            Job::Produce { messages, .. } if self.brief => messages * 2 / 3,
             Job::Produce { messages, .. } => messages,
             // The client does everything once at least.
             Job::Coordinate { .. } if self.quick => 0,
-            Job::Coordinate { seconds, .. } if self.brief => seconds.div_ceil(2),
             Job::Coordinate { seconds, .. } => seconds,
             Job::ReadBack { .. } => 0,
         }
@@ -241,12 +217,22 @@ impl Runs {
     }
 }
 
-/// The topic of a workload; it is gone before the next round.
+/// The broker's CPU time for a unit of work.
+fn cost_of(figure: Figure, run: &Run) -> Cost {
+    let (units, unit) = match figure {
+        Figure::PerGigabyte | Figure::PerGigabyteFromDevice => (run.gigabytes, "s/GB"),
+        Figure::PerRequest => (run.requests / 1e6, "µs/request"),
+        Figure::Latency | Figure::LatencyBesideReader { .. } => (run.messages / 1e6, "µs/message"),
+        Figure::PerTransaction => (run.requests / 1e6, "µs/transaction"),
+        Figure::PerRebalance => (run.requests / 1e3, "ms/rebalance"),
+    };
+    Cost { value: run.broker.cpu_seconds / units, unit }
+}
+
 fn topic_of(workload: &Workload) -> String {
     let id = match workload.job {
         Job::ReadBack { of } => of,
-        // A thousand partitions are enough for all.
-        Job::Coordinate { load: Load::Rebalances { .. }, .. } => "W22",
+        Job::Coordinate { load: Load::Rebalances { .. }, .. } => BACKLOG.id,
         Job::Produce { .. } | Job::Coordinate { load: Load::Transactions { .. }, .. } => workload.id,
     };
     topic_named(id)

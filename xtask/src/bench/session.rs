@@ -1,6 +1,6 @@
 //! The session: fresh JVMs first, then starts and idleness, then a warm JVM and Milena in turn.
 
-use std::{collections::BTreeSet, path::PathBuf, thread::sleep, time::Duration};
+use std::{path::PathBuf, slice, thread::sleep, time::Duration};
 
 use serde_json::json;
 
@@ -10,22 +10,20 @@ use super::{
     cluster,
     growth::{self, Growth},
     machine::{self, Calibration},
-    replication,
     report::Contender,
     runs::{Runs, Turn},
     section,
     still::{self, Idle},
-    tls,
+    warm_up,
     workload::{self, Workload},
 };
 use crate::shell::{Outcome, say};
 
 /// After a start, a JVM is busy with itself for some seconds.
 const SETTLE: Duration = Duration::from_secs(5);
-const IDLE_WINDOW: Duration = Duration::from_secs(30);
-const BRIEF_IDLE_WINDOW: Duration = Duration::from_secs(5);
+const IDLE_WINDOW: Duration = Duration::from_secs(5);
 const QUICK_IDLE_WINDOW: Duration = Duration::from_millis(200);
-const STARTS: usize = 5;
+const WARM_UP_LIMIT: Duration = Duration::from_mins(7);
 const CALIBRATION_MEGABYTES: u64 = 1000;
 const QUICK_CALIBRATION_MEGABYTES: u64 = 10;
 
@@ -39,21 +37,15 @@ pub(crate) struct Session<'a> {
     pub(crate) runs: Runs,
     /// One for each round.
     pub(crate) calibrations: Vec<Calibration>,
-    /// The JVM that a smoke run or a brief run uses from its first part to its last.
-    pub(crate) shared_kafka: Option<Broker>,
 }
 
 impl Session<'_> {
     /// Fills the report. A part that fails is noted there, and the others run.
     pub(crate) fn run(&mut self) -> Outcome {
         self.attempt("fresh JVMs", Self::fresh)?;
-        self.attempt(START_ID, Self::starts)?;
-        self.attempt(IDLE_ID, Self::idle)?;
+        self.attempt("starts and idleness", Self::starts)?;
         self.attempt("the rounds", Self::rounds)?;
-        self.shared_kafka.take().map_or(Ok(()), Broker::kill)?;
 
-        self.apart(workload::REPLICATED.id, workload::REPLICATED.title, replication::run)?;
-        self.apart(workload::ENCRYPTED[0].id, workload::ENCRYPTED[0].title, tls::run)?;
         let mut wanted: Vec<_> = cluster::ids().filter(|id| self.wants(id)).collect();
         if self.is_smoke_run_of_all() {
             // Each of these starts a JVM, and one shows that the Java client works.
@@ -81,6 +73,7 @@ impl Session<'_> {
     }
 
     /// A workload that starts brokers of its own. A smoke run of all workloads saves the time that their JVMs take to start.
+    /// The performance page has no Kafka in W30 to W34.
     fn apart(
         &mut self,
         id: &str,
@@ -92,10 +85,10 @@ impl Session<'_> {
         }
         section(&format!("{id}: {title}"));
         let mut programs = vec![(Contender::Milena, &self.milena)];
-        let with_kafka = !self.is_smoke_run_of_all();
+        let is_left_out = self.options.is_for_page() && ["W30", "W31", "W32", "W33", "W34"].contains(&id);
+        let with_kafka = !self.is_smoke_run_of_all() && !is_left_out;
         programs.extend(self.kafka.iter().filter(|_| with_kafka).map(|kafka| (Contender::KafkaWarm, kafka)));
-        let rounds = if self.runs.quick { 1 } else { self.options.rounds };
-        let outcome = run(&mut self.runs, &programs, rounds);
+        let outcome = run(&mut self.runs, &programs, self.options.rounds());
         self.runs.conclude(id, outcome)
     }
 
@@ -111,85 +104,64 @@ impl Session<'_> {
         workload::ALL.iter().filter(|workload| self.wants(workload.id)).collect()
     }
 
-    /// Each workload on a JVM of its own, from its first second on. A brief run has no time for that.
+    /// Each workload on a JVM of its own, from its first second on. The performance page does not show that.
     fn fresh(&mut self) -> Outcome {
-        let Some(kafka) = self.kafka.clone().filter(|_| !self.runs.brief) else { return Ok(()) };
+        let Some(kafka) = self.kafka.clone().filter(|_| !self.options.is_for_page()) else { return Ok(()) };
         let only_a_sample = if self.runs.quick { 1 } else { usize::MAX };
         for workload in self.workloads().into_iter().take(only_a_sample) {
             section(&format!("{} on a fresh JVM: {}", workload.id, workload.title));
             self.attempt(&format!("{}, KafkaFresh", workload.id), |session| {
-                let broker = session.start_kafka(&kafka)?;
+                let broker = session.start(&kafka, "kafka")?;
                 sleep(session.settle());
-                if let Some(of) = workload.reads() {
-                    session.runs.drive(&broker, workload::named(of)?)?;
-                }
                 session.runs.measure(&broker, Turn { contender: Contender::KafkaFresh, round: None }, workload)?;
-                session.stop_kafka(broker)
+                broker.kill()
             })?;
         }
         Ok(())
     }
 
-    /// A new JVM, whose start is recorded. A smoke run and a brief run have only one.
-    fn start_kafka(&mut self, kafka: &Program) -> Outcome<Broker> {
-        if let Some(broker) = self.shared_kafka.take() {
-            return Ok(broker);
+    /// Starts one node. It has a listener with TLS if a workload needs one.
+    fn start(&self, program: &Program, name: &str) -> Outcome<Broker> {
+        if self.workloads().iter().any(|workload| workload.is_encrypted()) {
+            return Broker::start_with_tls(program, &self.dir(name));
         }
-        let (broker, started) = Broker::start(kafka, &self.dir("kafka"))?;
-        if self.wants(START_ID) {
-            still::record_start(&mut self.runs.report, Contender::KafkaFresh, &started);
-        }
-        Ok(broker)
+        Ok(Broker::start(program, &self.dir(name))?.0)
     }
 
-    /// Ends a JVM of `start_kafka`, unless the next part needs it.
-    fn stop_kafka(&mut self, broker: Broker) -> Outcome {
-        if self.runs.quick || self.runs.brief {
-            self.shared_kafka = Some(broker);
-            return Ok(());
-        }
-        broker.stop()
-    }
-
-    /// W18. A JVM has been started for each workload already; these are as many as are missing. A brief run adds one.
+    /// W18, and W17 before any load. Each round has new brokers, without a keystore.
     fn starts(&mut self) -> Outcome {
-        if !self.wants(START_ID) {
+        if !self.wants(START_ID) && !self.wants(IDLE_ID) {
             return Ok(());
         }
-        section("W18: starts on an empty directory");
-        let starts = if self.runs.quick { 1 } else { STARTS };
-        let programs = [(Contender::Milena, Some(self.milena.clone())), (Contender::KafkaFresh, self.kafka.clone())];
-        for (contender, program) in programs {
-            let Some(program) = program else { continue };
-            let before = match contender {
-                Contender::KafkaFresh if self.runs.brief => STARTS - 1,
-                Contender::KafkaFresh => self.workloads().len(),
-                _ => 0,
-            };
-            for _ in before..starts {
-                let (broker, started) = Broker::start(&program, &self.dir("start"))?;
-                still::record_start(&mut self.runs.report, contender, &started);
-                broker.stop()?;
+        section("W17 and W18: start on an empty directory, and idle");
+        let programs = [(Contender::Milena, Some(&self.milena)), (Contender::KafkaFresh, self.kafka.as_ref())];
+        for _ in 0..self.options.rounds() {
+            let mut brokers = Vec::new();
+            for (contender, program) in programs {
+                let Some(program) = program else { continue };
+                let (broker, started) = Broker::start(program, &self.dir(&format!("{contender:?}")))?;
+                if self.wants(START_ID) {
+                    still::record_start(&mut self.runs.report, contender, &started);
+                }
+                brokers.push((contender, broker));
             }
+
+            if self.wants(IDLE_ID) {
+                sleep(self.settle());
+                let window = self.idle_window();
+                still::idle(&mut self.runs.report, Idle::Fresh, window, &brokers)?;
+            }
+            brokers.into_iter().try_for_each(|(_, broker)| broker.kill())?;
         }
         Ok(())
     }
 
-    /// W17, before any load.
-    fn idle(&mut self) -> Outcome {
-        if !self.wants(IDLE_ID) {
-            return Ok(());
-        }
-        section("W17: idle, without topics");
-        let (milena, _) = Broker::start(&self.milena, &self.dir("milena"))?;
-        let kafka = self.kafka.clone().map(|kafka| self.start_kafka(&kafka)).transpose()?;
-        let mut brokers = vec![(Contender::Milena, &milena)];
-        brokers.extend(kafka.iter().map(|kafka| (Contender::KafkaFresh, kafka)));
-        sleep(self.settle());
-        let window = self.idle_window();
-        still::idle(&mut self.runs.report, Idle::Fresh, window, &brokers)?;
-        milena.stop()?;
-        kafka.map_or(Ok(()), |kafka| self.stop_kafka(kafka))
+    fn warm_up(&mut self, kafka: &Broker) -> Outcome {
+        let (workloads, turn) = (self.workloads(), Turn { contender: Contender::KafkaWarming, round: None });
+        let ids: Vec<_> = workloads.iter().map(|workload| workload.id).collect();
+        let read = |runs: &mut Runs, id: &str| runs.measure(kafka, turn, workload::named(id)?);
+        let end_round = |runs: &Runs| runs.delete_topics(kafka, &workloads);
+        warm_up::run(&mut self.runs, slice::from_ref(kafka), &ids, WARM_UP_LIMIT, read, end_round)
     }
 
     /// Both brokers in turn: A B, B A, and so on.
@@ -199,18 +171,15 @@ impl Session<'_> {
         }
         let mut turns = Vec::new();
         if let Some(kafka) = self.kafka.clone() {
-            section("warming a JVM up");
-            let kafka = self.start_kafka(&kafka)?;
-            let gigabytes = self.runs.warm_up(&kafka)?;
-            say(&format!("warm: it has moved {gigabytes:.1} GB"));
-            self.runs.conditions.insert("jvm_warmed_by_gigabytes".to_owned(), json!(gigabytes));
+            let kafka = self.start(&kafka, "kafka")?;
+            self.warm_up(&kafka)?;
             kafka.pause()?;
             turns.push((Contender::KafkaWarm, kafka));
         }
-        let (milena, _) = Broker::start(&self.milena, &self.dir("milena"))?;
+        let milena = self.start(&self.milena, "milena")?;
         milena.pause()?;
         turns.push((Contender::Milena, milena));
-        let rounds = if self.runs.quick { 1 } else { self.options.rounds };
+        let rounds = self.options.rounds();
         for round in 0..rounds {
             section(&format!("round {} of {rounds}", round + 1));
             turns.reverse();
@@ -232,28 +201,19 @@ impl Session<'_> {
                 broker.resume()?;
             }
             sleep(self.settle());
-            let brokers: Vec<_> = turns.iter().map(|(contender, broker)| (*contender, broker)).collect();
             let window = self.idle_window();
-            still::idle(&mut self.runs.report, Idle::AfterLoad, window, &brokers)?;
+            still::idle(&mut self.runs.report, Idle::AfterLoad, window, &turns)?;
         }
-        turns.into_iter().try_for_each(|(_, broker)| broker.stop())
+        turns.into_iter().try_for_each(|(_, broker)| broker.kill())
     }
 
     fn round(&mut self, round: u32, turns: &mut [(Contender, Broker)]) -> Outcome {
         let workloads = self.workloads();
-        // Topics that are read, but whose own workloads are not wanted.
-        let missing: BTreeSet<_> = workloads.iter().filter_map(|it| it.reads()).filter(|of| !self.wants(of)).collect();
-        for (_, broker) in &mut *turns {
-            broker.resume()?;
-            missing.iter().try_for_each(|of| self.runs.drive(broker, workload::named(of)?).map(drop))?;
-            broker.pause()?;
-        }
-
         for workload in &workloads {
             for (contender, broker) in &mut *turns {
                 broker.resume()?;
                 let outcome = self.runs.measure(broker, Turn { contender: *contender, round: Some(round) }, workload);
-                self.runs.conclude(&format!("{}, {contender:?}", workload.id), outcome)?;
+                self.runs.conclude(&format!("{}, {contender:?}", workload.id), outcome.map(drop))?;
                 broker.pause()?;
             }
         }
@@ -291,7 +251,6 @@ impl Session<'_> {
     }
 
     fn idle_window(&self) -> Duration {
-        let window = if self.runs.brief { BRIEF_IDLE_WINDOW } else { IDLE_WINDOW };
-        if self.runs.quick { QUICK_IDLE_WINDOW } else { window }
+        if self.runs.quick { QUICK_IDLE_WINDOW } else { IDLE_WINDOW }
     }
 }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::shell::Outcome;
 
-const READING_SECONDS: f64 = 5.0;
+const READING_SECONDS: f64 = 3.0;
 const RATE: u32 = 1000;
 /// Three nodes share one core, and must sustain this rate with 1,000 partitions too.
 const RATE_OF_THREE_NODES: u32 = 100;

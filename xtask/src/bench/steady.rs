@@ -5,13 +5,12 @@
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader, Write as _},
     path::{Path, PathBuf},
-    process::{Child, ChildStdout, Stdio},
 };
 
 use super::{
     brokers::Broker,
+    dialogue::Dialogue,
     report::{Contender, Metric, OVERLOADED},
     runs::Runs,
     usage::{self, Spent, Usage},
@@ -23,6 +22,8 @@ use crate::shell::{Outcome, say};
 const RECORD_FILE_BYTES: usize = 1_000_000;
 /// The length of every step in a smoke run.
 const QUICK_SECONDS: f64 = 0.2;
+/// A broker does not sustain a rate if the median record takes longer.
+pub(super) const LATE_FROM_MS: f64 = 100.0;
 
 /// Which client library.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,7 +66,7 @@ const LIGHT: Load = Load {
     groups: 0,
     settings: &["linger.ms=0"],
 };
-const LIGHT_SECONDS: f64 = 6.0;
+const LIGHT_SECONDS: f64 = 4.0;
 
 /// Runs a light load on one node, and returns the 99th percentile from producer to consumer in microseconds.
 pub(super) fn light_p99_us(runs: &Runs, broker: &Broker) -> Outcome<f64> {
@@ -82,15 +83,14 @@ impl Load {
 
 /// The process of a load. It is killed when this is dropped.
 pub(super) struct Clients {
-    child: Child,
-    answers: BufReader<ChildStdout>,
+    program: Dialogue,
     nodes: Vec<u32>,
     quick: bool,
 }
 
 /// What one step cost.
 pub(super) struct Step {
-    records: f64,
+    pub(super) records: f64,
     /// The time in which the records were due.
     planned_seconds: f64,
     /// From producer to consumer.
@@ -110,10 +110,9 @@ impl Clients {
         command.arg(record_file(&runs.dir, load.record_bytes)?).arg(load.record_bytes.to_string());
         command.args([load.producers.to_string(), load.groups.to_string()]);
         command.args(["acks=all", "enable.idempotence=true"]).args(load.settings);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let answers = BufReader::new(child.stdout.take().ok_or("no pipe from the client")?);
+        let program = Dialogue::start(&mut command)?;
 
-        let mut clients = Self { child, answers, nodes: nodes.iter().map(Broker::pid).collect(), quick: runs.quick };
+        let mut clients = Self { program, nodes: nodes.iter().map(Broker::pid).collect(), quick: runs.quick };
         clients.step(load.rate, if load.library == Library::Java { 4.0 } else { 1.5 })?;
         Ok(clients)
     }
@@ -122,12 +121,10 @@ impl Clients {
     pub(super) fn step(&mut self, rate: u32, seconds: f64) -> Outcome<Step> {
         let planned_seconds = if self.quick { QUICK_SECONDS } else { seconds };
         let records = (f64::from(rate) * planned_seconds).ceil();
-        let (clients, brokers) = (Usage::of(&[self.child.id()])?, Usage::of(&self.nodes)?);
+        let (clients, brokers) = (Usage::of(&[self.program.pid()])?, Usage::of(&self.nodes)?);
 
-        writeln!(self.child.stdin.as_ref().ok_or("no pipe to the client")?, "{rate} {records}")?;
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer)?;
-        let (p50_us, p99_us) = answer.trim().split_once(' ').ok_or("the client failed")?;
+        let answer = self.program.ask(&format!("{rate} {records}"))?;
+        let (p50_us, p99_us) = answer.split_once(' ').ok_or("the client failed")?;
 
         Ok(Step {
             records,
@@ -151,23 +148,15 @@ impl Clients {
     }
 }
 
-impl Drop for Clients {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 impl Step {
     /// Whether the brokers' core was full, or the records were late. A full core says nothing about the cost of a record:
     /// clients then send fewer and larger requests.
     pub(super) fn is_overloaded(&self) -> bool {
-        self.brokers.percent_of_a_core() >= 90.0 || self.is_late()
+        self.brokers.percent_of_a_core() + self.brokers.compilers_percent_of_a_core() >= 90.0 || self.is_late()
     }
 
     pub(super) fn is_late(&self) -> bool {
-        self.p50_ms > 100.0 || self.brokers.seconds > self.planned_seconds + 0.5
+        self.p50_ms > LATE_FROM_MS || self.brokers.seconds > self.planned_seconds + 0.5
     }
 
     /// The brokers' CPU time for a record, or [`OVERLOADED`].

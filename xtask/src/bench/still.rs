@@ -20,10 +20,10 @@ pub(crate) enum Idle {
 }
 
 /// Watches idle brokers for `window`, all at the same time.
-pub(crate) fn idle(report: &mut Report, idle: Idle, window: Duration, brokers: &[(Contender, &Broker)]) -> Outcome {
+pub(crate) fn idle(report: &mut Report, idle: Idle, window: Duration, brokers: &[(Contender, Broker)]) -> Outcome {
     let before = brokers.iter().map(|(_, broker)| Usage::of(&[broker.pid()])).collect::<Outcome<Vec<_>>>()?;
     sleep(window);
-    for (&(contender, broker), usage) in brokers.iter().zip(before) {
+    for (&(contender, ref broker), usage) in brokers.iter().zip(before) {
         let (spent, footprint) = (usage.spent()?, measure::footprint_of(broker.pid())?);
         let [memory, threads, busy, switches, preemptions] = match idle {
             Idle::Fresh => ["memory", "threads", "CPU, idle", "voluntary switches", "preemptions"],

@@ -2,8 +2,8 @@
 //!
 //! The ids are those of the published plan: W1 bulk produce, W3 default batches, W4 one message a request, W6 reading
 //! back what is in memory, W8 latency at a fixed load, W14 transactions, W22 rebalances, W24 W8 with every message on
-//! stable storage, W43 reading from the device, W44 small records, W47 latency beside such a reader. W17 (idle) and W18 (start) need
-//! no client and live in `still`.
+//! stable storage, W43 reading from the device, W44 small records, W47 latency beside such a reader, W48 such a reader on many
+//! partitions. W17 (idle) and W18 (start) need no client and live in `still`.
 
 use super::coordinators::Load;
 use crate::shell::Outcome;
@@ -23,10 +23,12 @@ pub(crate) struct Workload {
 impl Workload {
     /// The id of the workload whose topic this one reads.
     pub(crate) fn reads(&self) -> Option<&'static str> {
-        match (&self.job, self.figure) {
-            (&Job::ReadBack { of }, _) | (_, Figure::LatencyBesideReader { of }) => Some(of),
-            _ => None,
-        }
+        if let Job::ReadBack { of } = self.job { Some(of) } else { None }
+    }
+
+    /// Whether its client uses the listener with TLS.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.id.starts_with("W-TLS")
     }
 }
 
@@ -42,7 +44,7 @@ pub(crate) enum Job {
         acks: &'static str,
         settings: &'static [(&'static str, &'static str)],
     },
-    /// Reads what the workload of this id wrote in the same round, from its beginning to its end.
+    /// Reads what the workload of this id wrote, from its beginning to its end.
     ReadBack { of: &'static str },
     /// Keeps the coordinators busy for so long.
     Coordinate { load: Load, seconds: u64 },
@@ -72,7 +74,7 @@ const ONE_MESSAGE_A_REQUEST: &[(&str, &str)] = &[("linger.ms", "0"), ("batch.num
 const NO_LINGER: &[(&str, &str)] = &[("linger.ms", "0")];
 const LIGHT_LOAD: Job = Job::Produce {
     message_bytes: 100,
-    messages: 11_000,
+    messages: 5_000,
     quick_messages: 1_200,
     rate: Some(1000),
     acks: "1",
@@ -86,7 +88,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "produce, 1 KB messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
-        job: bulk(1000, (3_000_000, 80_000), "1"),
+        job: bulk(1000, (1_500_000, 80_000), "1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -94,7 +96,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "the same over 16 partitions, acks=all",
         partitions: 16,
         topic: &[],
-        job: bulk(1000, (2_000_000, 80_000), "-1"),
+        job: bulk(1000, (1_000_000, 80_000), "-1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -104,7 +106,7 @@ pub(crate) const ALL: &[Workload] = &[
         topic: &[],
         job: Job::Produce {
             message_bytes: 1000,
-            messages: 1_000_000,
+            messages: 500_000,
             quick_messages: 60_000,
             rate: None,
             acks: "1",
@@ -119,7 +121,7 @@ pub(crate) const ALL: &[Workload] = &[
         topic: &[],
         job: Job::Produce {
             message_bytes: 100,
-            messages: 200_000,
+            messages: 100_000,
             quick_messages: 15_000,
             rate: None,
             acks: "1",
@@ -172,7 +174,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "produce, 100 B messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
-        job: bulk(100, (10_000_000, 100_000), "1"),
+        job: bulk(100, (5_000_000, 100_000), "1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -182,6 +184,30 @@ pub(crate) const ALL: &[Workload] = &[
         topic: &[],
         job: Job::ReadBack { of: "W1" },
         figure: Figure::LatencyBesideReader { of: "W1" },
+    },
+    Workload {
+        id: "W48",
+        title: "a consumer catches up on 1,000 partitions, from the device",
+        partitions: BACKLOG.partitions,
+        topic: &[],
+        job: Job::ReadBack { of: BACKLOG.id },
+        figure: Figure::PerGigabyteFromDevice,
+    },
+    Workload {
+        id: "W-TLS",
+        title: "W1 with TLS",
+        partitions: 1,
+        topic: &[],
+        job: bulk(1000, (750_000, 20_000), "1"),
+        figure: Figure::PerGigabyte,
+    },
+    Workload {
+        id: "W-TLS/fetch",
+        title: "read back what W-TLS wrote",
+        partitions: 1,
+        topic: &[],
+        job: Job::ReadBack { of: "W-TLS" },
+        figure: Figure::PerGigabyte,
     },
 ];
 
@@ -195,25 +221,23 @@ pub(crate) const REPLICATED: Workload = Workload {
     figure: Figure::PerGigabyte,
 };
 
-/// The workloads of a listener with TLS.
-pub(crate) const ENCRYPTED: &[&Workload] = &[
-    &Workload {
-        id: "W-TLS",
-        title: "W1 and W6 with TLS",
-        partitions: 1,
-        topic: &[],
-        job: bulk(1000, (1_000_000, 20_000), "1"),
-        figure: Figure::PerGigabyte,
+/// Fills the topic of W48 evenly. The groups of W22 subscribe to it, too. It stays for all rounds, because Kafka takes long to
+/// create and delete its logs.
+pub(crate) const BACKLOG: Workload = Workload {
+    id: "backlog",
+    title: "produce, 1 KB messages, batches of 64 KB, 1,000 partitions",
+    partitions: 1000,
+    topic: &[],
+    job: Job::Produce {
+        message_bytes: 1000,
+        messages: 2_000_000,
+        quick_messages: 20_000,
+        rate: None,
+        acks: "1",
+        settings: &[("batch.size", "64000"), ("linger.ms", "1000"), ("sticky.partitioning.linger.ms", "0")],
     },
-    &Workload {
-        id: "W-TLS/fetch",
-        title: "read back what W-TLS wrote",
-        partitions: 1,
-        topic: &[],
-        job: Job::ReadBack { of: "W-TLS" },
-        figure: Figure::PerGigabyte,
-    },
-];
+    figure: Figure::PerGigabyte,
+};
 
 /// Produces large batches as fast as possible.
 const fn bulk(message_bytes: u64, (messages, quick_messages): (u64, u64), acks: &'static str) -> Job {
@@ -226,19 +250,16 @@ pub(super) const fn fill(message_bytes: u64, settings: &'static [(&'static str, 
 }
 
 const fn transactions(id: &'static str, title: &'static str, interval_ms: Option<u64>) -> Workload {
-    let job = Job::Coordinate { load: Load::Transactions { interval_ms }, seconds: 10 };
+    let job = Job::Coordinate { load: Load::Transactions { interval_ms }, seconds: 4 };
     Workload { id, title, partitions: 1, topic: &[], job, figure: Figure::PerTransaction }
 }
 
 const fn rebalances(id: &'static str, title: &'static str, protocol: &'static str, members: u32) -> Workload {
-    let job = Job::Coordinate { load: Load::Rebalances { protocol, members }, seconds: 3 };
-    Workload { id, title, partitions: 1000, topic: &[], job, figure: Figure::PerRebalance }
+    let job = Job::Coordinate { load: Load::Rebalances { protocol, members }, seconds: 2 };
+    Workload { id, title, partitions: BACKLOG.partitions, topic: &[], job, figure: Figure::PerRebalance }
 }
 
 /// The workload of this id.
 pub(crate) fn named(id: &str) -> Outcome<&'static Workload> {
-    ALL.iter()
-        .chain(ENCRYPTED.iter().copied())
-        .find(|workload| workload.id == id)
-        .ok_or_else(|| format!("no workload {id}").into())
+    ALL.iter().chain([&BACKLOG]).find(|workload| workload.id == id).ok_or_else(|| format!("no workload {id}").into())
 }

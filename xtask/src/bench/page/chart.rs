@@ -2,7 +2,7 @@
 //!
 //! The chart has its own background, so it is readable on any page. It follows the reader's colour scheme.
 
-use super::{Cell, Results, rows::Chart, short};
+use super::{Results, rows::Chart, short};
 
 const WIDTH: usize = 760;
 const MARGIN: usize = 20;
@@ -36,8 +36,8 @@ pub(super) fn svg(chart: &Chart, results: &Results) -> String {
     }
 
     for (index, (label, figure)) in rows.into_iter().enumerate() {
-        let (top, cells) = (HEAD + index * ROW_HEIGHT, [figure.milena, figure.kafka]);
-        let longest = cells.iter().flatten().map(|cell| cell.median().unwrap_or(100.0)).fold(1e-9, f64::max);
+        let (top, cells) = (HEAD + index * ROW_HEIGHT, [figure.milena, figure.kafka].map(|cell| cell?.median()));
+        let longest = cells.iter().flatten().copied().fold(1e-9, f64::max);
         lines.push(format!(r#"<text x="{MARGIN}" y="{}">{label}</text>"#, top + 19));
         for (index, (cell, colour)) in cells.into_iter().zip(COLOURS).enumerate() {
             lines.extend(cell.map(|cell| bar(cell, longest, top + index * 16, colour, &figure.unit)));
@@ -46,14 +46,11 @@ pub(super) fn svg(chart: &Chart, results: &Results) -> String {
     lines.join("\n") + "\n</svg>\n"
 }
 
-/// A bar with its value. That of an overloaded broker is a faint one for the whole core.
-fn bar(cell: Cell, longest: f64, top: usize, colour: &str, unit: &str) -> String {
-    let (width, opacity, text) = match cell.median() {
-        Some(median) => ((median / longest * BAR_WIDTH_MAX).max(2.0), "1", format!("{} {unit}", short(median))),
-        None => (BAR_WIDTH_MAX, ".35", "overloaded".to_owned()),
-    };
+/// A bar with its value.
+fn bar(median: f64, longest: f64, top: usize, colour: &str, unit: &str) -> String {
+    let (width, text) = ((median / longest * BAR_WIDTH_MAX).max(2.0), format!("{} {unit}", short(median)));
     format!(
-        r#"<rect x="{BAR_LEFT}" y="{top}" width="{width:.0}" height="13" rx="2" fill="{colour}" opacity="{opacity}"/><text class="note" x="{:.0}" y="{}" font-size="12">{text}</text>"#,
+        r#"<rect x="{BAR_LEFT}" y="{top}" width="{width:.0}" height="13" rx="2" fill="{colour}"/><text class="note" x="{:.0}" y="{}" font-size="12">{text}</text>"#,
         BAR_LEFT as f64 + width + 6.0,
         top + 11
     )

@@ -10,7 +10,11 @@ use std::{collections::BTreeSet, fs, path::PathBuf};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{growth, report::short};
+use super::{
+    cluster, growth,
+    report::{numbers_in, short},
+    warm_up::{self, COMPILERS_PERCENT_MAX, Curve},
+};
 use crate::shell::{Outcome, say, workspace};
 use rows::{CHARTS, Row, TABLE};
 
@@ -19,8 +23,8 @@ const COPY: &str = "docs/performance/run.json";
 const BEGIN: &str = "<!-- `cargo xtask charts` generates everything from here -->\n";
 const END: &str = "<!-- to here -->\n";
 const COLUMNS: &str = "| id | | | Milena | Kafka | Milena / Kafka | run |\n|---|---|---|--:|--:|--:|--:|";
-/// The share of a core that the JIT compilers of a warm Kafka take at most.
-const WARM_COMPILERS_PERCENT_MAX: f64 = 10.0;
+const WARM_UPS_HEAD: &str = "\n## Kafka's warm-up\n\n\
+    | id | | figure of each round, on both cores | at the end | run |\n|---|---|---|---|--:|";
 
 /// One or more runs of the benchmark.
 #[derive(Default, Deserialize)]
@@ -34,6 +38,8 @@ struct Run {
     /// The workloads that no later run has replaced.
     workloads: BTreeSet<String>,
     conditions: Value,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warm_ups: Vec<Curve>,
 }
 
 /// One metric of one workload.
@@ -103,7 +109,8 @@ impl Results {
         }
         self.runs.retain(|earlier| !earlier.workloads.is_empty());
 
-        self.runs.push(Run { workloads, conditions });
+        let warm_ups = Option::deserialize(&run["warm_ups"])?.unwrap_or_default();
+        self.runs.push(Run { workloads, conditions, warm_ups });
         self.figures.extend(rows.iter().map(|row| Figure {
             workload: text(&row["workload"]),
             metric: text(&row["metric"]),
@@ -125,15 +132,28 @@ impl Results {
         self.figures.iter().find(|figure| figure.is_in(row))
     }
 
-    /// Whether Kafka was warm and not overloaded in a workload. On three nodes, the share of its JIT compilers must show that.
-    /// The workloads of `growth` start a new JVM, so only that share can show that it is warm.
+    fn figures_of(&self, workload: &str) -> impl Iterator<Item = &Figure> {
+        self.figures.iter().filter(move |figure| figure.workload == workload)
+    }
+
+    /// Whether Kafka was warm, and both brokers sustained the load.
     fn is_fair(&self, workload: &str) -> bool {
-        let figures = || self.figures.iter().filter(|figure| figure.workload == workload);
-        let compilers = figures().find(|figure| figure.metric == "JIT compilers").and_then(|it| it.kafka?.median());
-        let has_one_node = figures().all(|figure| figure.metric != "CPU of all brokers");
-        let is_warm = compilers.map_or(has_one_node, |percent| percent <= WARM_COMPILERS_PERCENT_MAX);
-        let may_be_cold = compilers.is_none() && growth::ALL.iter().any(|(id, ..)| workload.starts_with(*id));
-        is_warm && !may_be_cold && !figures().any(|figure| matches!(figure.kafka, Some(Cell::Overloaded)))
+        let mut cells = self.figures_of(workload).flat_map(|figure| [figure.milena, figure.kafka]);
+        self.is_warm(workload) && !cells.any(|cell| matches!(cell, Some(Cell::Overloaded)))
+    }
+
+    /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. A run that has neither figure
+    /// had a fixed warm-up, which is enough only for the workloads of one node.
+    fn is_warm(&self, workload: &str) -> bool {
+        let run = self.runs.iter().find(|run| run.workloads.contains(workload));
+        let curve = run.and_then(|run| warm_up::curve_of(&run.warm_ups, workload));
+        let compilers = self.figures_of(workload).find(|figure| figure.metric == "JIT compilers");
+        let compilers = compilers.and_then(|figure| figure.kafka?.median());
+        if curve.is_none() && compilers.is_none() {
+            let mut others = cluster::ids().chain(growth::ALL.map(|(id, ..)| id));
+            return !others.any(|id| workload.starts_with(id));
+        }
+        curve.is_none_or(Curve::is_warm) && compilers.is_none_or(|percent| percent <= COMPILERS_PERCENT_MAX)
     }
 
     fn is_smoke_run(&self) -> bool {
@@ -158,7 +178,9 @@ impl Results {
             let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| cell.map(Cell::text).unwrap_or_default());
             let medians = figure.medians().filter(|(_, kafka)| *kafka > 0.0 && self.is_fair(row.workload));
             let ratio = medians.map(|(milena, kafka)| short(milena / kafka));
-            let (id, label, unit, ratio) = (row.workload, row.label, &figure.unit, ratio.unwrap_or_default());
+            let (id, label, unit) = (row.workload, row.label, &figure.unit);
+            let otherwise = if figure.kafka.is_some() && !self.is_warm(id) { "not warm" } else { "" };
+            let ratio = ratio.as_deref().unwrap_or(otherwise);
             let run = self.runs.iter().take_while(|run| !run.workloads.contains(id)).count() + 1;
             let metric = &figure.metric;
             lines.push(format!("| {id} | {label} | {metric}, {unit} | {milena} | {kafka} | {ratio} | {run} |"));
@@ -173,7 +195,27 @@ impl Results {
                 .push("Kafka has the better median in these figures of [the runs](performance/run.json):\n".to_owned());
         }
         lines.extend(wins);
+        lines.extend(self.warm_ups());
         lines.join("\n") + "\n\n"
+    }
+
+    /// The table of the curves, if a run has any.
+    fn warm_ups(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (number, run) in (1..).zip(&self.runs) {
+            let is_used = |curve: &&Curve| run.workloads.iter().any(|id| warm_up::warmed_by(id) == curve.workload);
+            let mut curves: Vec<_> = run.warm_ups.iter().filter(is_used).collect();
+            curves.sort_by_key(|curve| numbers_in(&curve.workload));
+            for curve @ Curve { workload, unit, figures, .. } in curves {
+                let figures: Vec<_> = figures.iter().copied().map(short).collect();
+                let end = if curve.is_warm() { "warm" } else { "not warm" };
+                lines.push(format!("| {workload} | {unit} | {} | {end} | {number} |", figures.join(", ")));
+            }
+        }
+        if !lines.is_empty() {
+            lines.insert(0, WARM_UPS_HEAD.to_owned());
+        }
+        lines
     }
 }
 
@@ -187,7 +229,7 @@ impl Figure {
         Some((self.milena?.median()?, self.kafka?.median()?))
     }
 
-    /// A line of the list, if Kafka is better. It does not repeat the values of a table.
+    /// A line of the list, if Kafka is better.
     fn win_of_kafka(&self) -> Option<String> {
         let (milena, kafka) = (self.milena?, self.kafka?);
         let is_win = match (milena.median(), kafka.median()?) {
@@ -197,9 +239,7 @@ impl Figure {
             (Some(milena), kafka) => kafka < milena,
         };
         let Self { workload, metric, unit, .. } = self;
-        let values = format!("Kafka {}, Milena {}", kafka.text(), milena.text());
-        let values = if TABLE.iter().any(|row| self.is_in(row)) { "see above" } else { values.as_str() };
-        is_win.then(|| format!("* {workload}, {metric}, {unit}: {values}"))
+        is_win.then(|| format!("* {workload}, {metric}, {unit}: Kafka {}, Milena {}", kafka.text(), milena.text()))
     }
 }
 
@@ -209,9 +249,7 @@ impl Cell {
             return Some(Self::Overloaded);
         }
         let number = |key: &str| short(summary[key].as_f64()?).parse().ok();
-        let median = number("median")?;
-        // A single overloaded round has no number.
-        Some(Self::Measured(median, number("min")?, number("max").unwrap_or(median)))
+        Some(Self::Measured(number("median")?, number("min")?, number("max")?))
     }
 
     fn median(self) -> Option<f64> {
@@ -274,9 +312,46 @@ mod tests {
             results.add(&json!({ "conditions": {}, "results": [row("broker CPU", &cell), row("JIT compilers", compilers)] })).unwrap();
             [results.markdown().contains("| 1.00 |"), chart::svg(&CHARTS[0], &results).contains("large batches")]
         };
-        assert_eq!(is_compared(&json!({ "median": 3.0, "min": 3.0 })), [true; 2]);
-        assert_eq!(is_compared(&json!({ "median": 30.0, "min": 30.0 })), [false; 2]);
+        assert_eq!(is_compared(&json!({ "median": 3.0, "min": 3.0, "max": 3.0 })), [true; 2]);
+        assert_eq!(is_compared(&json!({ "median": 30.0, "min": 30.0, "max": 30.0 })), [false; 2]);
         assert_eq!(is_compared(&json!({ "overloaded": true })), [false; 2]);
+    }
+
+    fn cell(value: f64) -> Value {
+        json!({ "median": value, "min": value, "max": value })
+    }
+
+    /// The results of one run, after their way through `run.json`.
+    fn page_of(rows: &[Value], warm_ups: &[Value]) -> String {
+        let mut results = Results::default();
+        results.add(&json!({ "conditions": {}, "results": rows, "warm_ups": warm_ups })).unwrap();
+        serde_json::from_str::<Results>(&results.json().unwrap()).unwrap().markdown()
+    }
+
+    #[test]
+    fn a_ratio_needs_a_flat_curve_and_a_rate_that_milena_sustains_too() {
+        let page = |figures: [f64; 4], cpu: Value| {
+            let row = |metric, unit, milena| json!({ "workload": "W40/low", "metric": metric, "unit": unit, "milena": milena, "kafka_warm": cell(4.0) });
+            let rows =
+                [row("CPU of all brokers", "% of a core", cpu), row("producer to consumer p99", "ms", cell(2.0))];
+            page_of(&rows, &[json!({ "workload": "W40", "unit": "x", "figures": figures, "compilers_percent": [0] })])
+        };
+        assert!(page([5.0; 4], cell(1.0)).contains("| 2.00 | 4.00 | 0.500 |"));
+        assert!(page([5.0; 4], json!({ "overloaded": true })).contains("| 2.00 | 4.00 |  |"));
+
+        let cold = page([8.0, 7.0, 6.0, 5.0], cell(1.0));
+        assert!(cold.contains("| 2.00 | 4.00 | not warm |"));
+        assert!(cold.contains("| W40 | x | 8.00, 7.00, 6.00, 5.00 | not warm | 1 |"));
+    }
+
+    #[test]
+    fn one_set_has_the_workloads_of_all_rows() {
+        let only = ["whole-page".to_owned()];
+        let named = crate::bench::named(&only).unwrap();
+        for row in TABLE.iter().filter(|row| !row.workload.is_empty()) {
+            let with_sizes = growth::ALL.iter().map(|(id, ..)| *id).find(|id| row.workload.starts_with(id));
+            assert!(named.contains(&with_sizes.unwrap_or(row.workload.trim_end_matches("/low"))), "{}", row.workload);
+        }
     }
 
     #[test]

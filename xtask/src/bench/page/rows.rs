@@ -26,6 +26,7 @@ const REQUEST: (&str, &str) = ("broker CPU", "µs/request");
 const TRANSACTION: (&str, &str) = ("broker CPU", "µs/transaction");
 const MEMORY: (&str, &str) = ("memory", "MB resident");
 const START: (&str, &str) = ("exec to first Metadata answer", "ms");
+const REBALANCE: (&str, &str) = ("broker CPU", "ms/rebalance");
 const JOIN: (&str, &str) = ("stable after a join", "ms");
 const LEAVE: (&str, &str) = ("stable after a leave", "ms");
 
@@ -92,6 +93,7 @@ pub(super) const TABLE: &[Row] = &[
     row("W4", REQUEST, "one record a request"),
     row("W6", GIGABYTE, "a consumer, from the page cache"),
     row("W43", GIGABYTE, "from the device"),
+    row("W48", GIGABYTE, "from the device, 1,000 partitions"),
     row("W-TLS", GIGABYTE, "a producer over TLS"),
     row("W-TLS/fetch", GIGABYTE, "a consumer over TLS"),
     row("W8", ("ack p50", "µs"), "1,000 records/s"),
@@ -101,6 +103,7 @@ pub(super) const TABLE: &[Row] = &[
     row("W24", ("broker CPU", "µs/message"), ""),
     row("W47", ("p99 alone", "µs"), "to a consumer, and a reader from the device"),
     row("W47", ("p99 beside the reader", "µs"), ""),
+    row("W47", ("p99 beside the reader", "times that alone"), ""),
     row("W14", TRANSACTION, "transactions"),
     row("W14", ("commit p50", "ms"), ""),
     row("W14/10", TRANSACTION, "ten transactions a second"),
@@ -111,12 +114,14 @@ pub(super) const TABLE: &[Row] = &[
     heading("Groups"),
     row("W22/1", JOIN, "classic, 1 member"),
     row("W22/100", JOIN, "classic, 100 members"),
-    row("W22/100", ("broker CPU", "ms/rebalance"), ""),
+    row("W22/100", REBALANCE, ""),
     row("W22/848/1", JOIN, "KIP-848, 1 member"),
     row("W22/848/1", LEAVE, ""),
+    row("W22/848/1", REBALANCE, ""),
     row("W22/848/10", LEAVE, "KIP-848, 10 members"),
+    row("W22/848/10", REBALANCE, ""),
     row("W22/848/100", JOIN, "KIP-848, 100 members"),
-    row("W22/848/100", ("broker CPU", "ms/rebalance"), ""),
+    row("W22/848/100", REBALANCE, ""),
     row("W36", ("broker CPU", "µs/record"), "a share group"),
     row("W36", ("records", "per second"), ""),
     heading("Ten times the size"),
