@@ -68,6 +68,7 @@ fn nightly_a_smoke_run_reads_every_workload_on_both_brokers() {
         assert!(has("kafka_warm") || has("kafka_fresh"), "{workload} on Kafka");
         assert!(stdout.contains(&format!("| {workload} | ")), "{workload} in the table");
     }
+    assert_eq!(rows.iter().filter(|row| row["floor"]["median"].is_f64()).count(), 3);
     for workload in ON_MILENA_ONLY.split(' ') {
         assert!(rows.iter().any(|row| row["workload"] == workload && row["milena"]["median"].is_f64()), "{workload}");
     }

@@ -12,6 +12,7 @@ mod cluster;
 mod coordinators;
 mod device;
 mod dialogue;
+mod floor;
 mod growth;
 mod link;
 mod machine;
@@ -88,7 +89,7 @@ pub(crate) struct Options {
     /// A few seconds for each workload, to see that everything works: the figures mean nothing.
     #[arg(long)]
     quick: bool,
-    /// Without Apache Kafka.
+    /// Without Apache Kafka, and without the floors.
     #[arg(long)]
     milena_only: bool,
 }

@@ -17,9 +17,11 @@ pub(crate) enum Contender {
     KafkaWarm,
     /// A JVM that was started for this run.
     KafkaFresh,
+    /// A program that only copies the bytes.
+    Floor,
 }
 
-const CONTENDERS: [Contender; 3] = [Contender::Milena, Contender::KafkaWarm, Contender::KafkaFresh];
+const CONTENDERS: [Contender; 4] = [Contender::Milena, Contender::KafkaWarm, Contender::KafkaFresh, Contender::Floor];
 
 /// The reading of a broker that did not sustain the load. One such round marks the whole figure.
 pub(crate) const OVERLOADED: f64 = f64::INFINITY;
@@ -108,8 +110,8 @@ impl Report {
     /// The table, line by line.
     pub(crate) fn table(&self) -> Vec<String> {
         let mut lines = vec![
-            "| | | Milena | Kafka, warm | Kafka, fresh | warm / Milena | fresh / Milena |".to_owned(),
-            "|---|---|---|---|---|---|---|".to_owned(),
+            "| | | Milena | Kafka, warm | Kafka, fresh | floor | warm / Milena | fresh / Milena |".to_owned(),
+            "|---|---|---|---|---|---|---|---|".to_owned(),
         ];
         for metric in self.metrics() {
             let cells =
@@ -138,6 +140,7 @@ impl Report {
                     "milena": summary(Contender::Milena),
                     "kafka_warm": summary(Contender::KafkaWarm),
                     "kafka_fresh": summary(Contender::KafkaFresh),
+                    "floor": summary(Contender::Floor),
                     "kafka_warm_by_milena": self.ratio(metric, Contender::KafkaWarm),
                     "kafka_fresh_by_milena": self.ratio(metric, Contender::KafkaFresh),
                 })
@@ -240,7 +243,7 @@ mod tests {
         ]);
         assert_eq!(report.ratio(CPU, KafkaWarm), Some(2.5));
         assert_eq!(report.ratio(CPU, Contender::KafkaFresh), None);
-        let row = "| W3 | broker CPU, µs/request | 25.0 [20.0..900] | 62.5 [60.0..65.0] |  | 2.50 |  |";
+        let row = "| W3 | broker CPU, µs/request | 25.0 [20.0..900] | 62.5 [60.0..65.0] |  |  | 2.50 |  |";
         assert_eq!(report.table()[2], row);
     }
 
@@ -249,7 +252,7 @@ mod tests {
         use Contender::{KafkaWarm, Milena};
         let report =
             report_of(&[(Milena, 0, 20.0), (KafkaWarm, 0, 60.0), (KafkaWarm, 1, 60.0), (KafkaWarm, 2, OVERLOADED)]);
-        assert_eq!(report.table()[2], "| W3 | broker CPU, µs/request | 20.0 | overloaded |  |  |  |");
+        assert_eq!(report.table()[2], "| W3 | broker CPU, µs/request | 20.0 | overloaded |  |  |  |  |");
         assert_eq!(report.json(&Map::new())["results"][0]["kafka_warm"]["overloaded"], true);
     }
 

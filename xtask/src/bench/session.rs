@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{
     IDLE_ID, Options, START_ID,
     brokers::{Broker, Program},
-    cluster,
+    cluster, floor,
     growth::{self, Growth},
     machine::{self, Calibration},
     report::Contender,
@@ -208,6 +208,11 @@ impl Session<'_> {
     }
 
     fn round(&mut self, round: u32, turns: &mut [(Contender, Broker)]) -> Outcome {
+        let floors: Vec<_> = floor::WORKLOADS.into_iter().filter(|id| self.wants(id)).collect();
+        if !floors.is_empty() && !self.options.milena_only {
+            self.attempt("the floors", |session| floor::measure(&mut session.runs, round, &floors))?;
+        }
+
         let workloads = self.workloads();
         for workload in &workloads {
             for (contender, broker) in &mut *turns {

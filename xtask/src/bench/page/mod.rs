@@ -51,6 +51,9 @@ struct Figure {
     milena: Option<Cell>,
     /// That of a warm JVM, if there is one.
     kafka: Option<Cell>,
+    /// That of a program that only copies the bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    floor: Option<Cell>,
 }
 
 #[derive(Clone, Copy, Deserialize, Serialize)]
@@ -117,6 +120,7 @@ impl Results {
             unit: text(&row["unit"]),
             milena: Cell::of(&row["milena"]),
             kafka: Cell::of(&row["kafka_warm"]).or(Cell::of(&row["kafka_fresh"])),
+            floor: Cell::of(&row["floor"]),
         }));
         Ok(())
     }
@@ -184,6 +188,7 @@ impl Results {
             let run = self.runs.iter().take_while(|run| !run.workloads.contains(id)).count() + 1;
             let metric = &figure.metric;
             lines.push(format!("| {id} | {label} | {metric}, {unit} | {milena} | {kafka} | {ratio} | {run} |"));
+            lines.extend(figure.floor_row(run));
         }
 
         lines.push("\n## Where Kafka wins\n".to_owned());
@@ -227,6 +232,15 @@ impl Figure {
     /// Those of Milena and Kafka, if both have one.
     fn medians(&self) -> Option<(f64, f64)> {
         Some((self.milena?.median()?, self.kafka?.median()?))
+    }
+
+    /// A row with the floor, and with each broker's median as a multiple of it.
+    fn floor_row(&self, run: usize) -> Option<String> {
+        let (floor, Self { workload, metric, unit, .. }) = (self.floor?, self);
+        let times = |cell: Option<Cell>| Some(short(cell?.median()? / floor.median()?));
+        let [milena, kafka] = [self.milena, self.kafka].map(|cell| times(cell).unwrap_or_default());
+        let label = format!("[floor](benchmark.md#floors): {} {unit}", floor.text());
+        Some(format!("| {workload} | {label} | {metric}, times the floor | {milena} | {kafka} |  | {run} |"))
     }
 
     /// A line of the list, if Kafka is better.
@@ -342,6 +356,12 @@ mod tests {
         let cold = page([8.0, 7.0, 6.0, 5.0], cell(1.0));
         assert!(cold.contains("| 2.00 | 4.00 | not warm |"));
         assert!(cold.contains("| W40 | x | 8.00, 7.00, 6.00, 5.00 | not warm | 1 |"));
+    }
+
+    #[test]
+    fn a_floor_has_a_row_with_the_multiples_of_both_brokers() {
+        let row = json!({ "workload": "W6", "metric": "broker CPU", "unit": "s/GB", "milena": cell(3.0), "kafka_warm": cell(4.0), "floor": cell(2.0) });
+        assert!(page_of(&[row], &[]).contains(": 2.00 s/GB | broker CPU, times the floor | 1.50 | 2.00 |"));
     }
 
     #[test]
