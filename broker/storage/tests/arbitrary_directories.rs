@@ -53,10 +53,9 @@ fn a_segment_that_begins_below_the_end_of_the_one_before_it_is_removed() {
     }
 }
 
-/// The snapshot at the beginning of the only segment was lost; an older one said who had written below it. The first recovery took that state and removed
-/// the file as a stray one, so that the second recovery had forgotten the producers, and their retries would have been written twice.
+/// The snapshot at the beginning of the only segment was lost. An older one lacks the batches between, so every recovery ignores it, as Kafka does.
 #[test]
-fn producers_known_from_an_old_snapshot_survive_a_second_recovery() {
+fn no_recovery_takes_producers_from_a_snapshot_below_the_first_segment() {
     let written = SimDisk::new(1);
     let mut log = Opener::sim(&written).open();
     append_batch(&mut log, idempotent(5, 0, 0, &["a", "b"])).unwrap();
@@ -69,7 +68,6 @@ fn producers_known_from_an_old_snapshot_survive_a_second_recovery() {
     ]);
     for opening in ["first", "second", "third"] {
         let log = Opener::sim(&disk).open();
-        let known: Vec<i64> = log.active_producers().iter().map(|producer| producer.producer_id).collect();
-        assert_eq!(known, [5], "{opening} opening");
+        assert_eq!(log.active_producers(), [], "{opening} opening");
     }
 }
