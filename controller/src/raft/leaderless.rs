@@ -79,18 +79,20 @@ pub(crate) async fn search(node: &RaftNode, peers: &Arc<Peers>) {
 
 /// Runs until it is dropped.
 pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>) {
+    // The last entries that a replaced disk receives may be those that replace it.
+    let mut was_voter = false;
     loop {
         node.in_company().await;
+        was_voter |= node.has_vote();
         sleep(PATIENCE).await;
         if has_leader(node, PATIENCE).await {
             continue;
         }
         let voters = node.members().0.voters;
-        let others = voters.iter().filter(|voter| **voter != node.member());
+        let others = voters.iter().filter(|voter| voter.id != peers.me.id);
         let answers = join_all(others.map(|voter| ask(peers, *voter))).await;
         let term = node.quorum(0).leader_epoch;
-        if voters.contains(&node.member())
-            && answers.iter().flatten().any(|it| is_replaced(peers.me, term, it.as_ref()))
+        if (was_voter || node.has_vote()) && answers.iter().flatten().any(|it| is_replaced(peers.me, term, it.as_ref()))
         {
             tracing::warn!(
                 "Another disk has taken this node's place in the metadata quorum, perhaps while this one was not mounted"

@@ -152,6 +152,12 @@ impl RaftNode {
         self.raft.change_membership(voters, false).await.map(drop).map_err(|error| error.to_string())
     }
 
+    /// Whether this node is a voter. During a change, the old voters count too.
+    pub(crate) fn has_vote(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        metrics.borrow_watched().membership_config.membership().voter_ids().any(|voter| voter == self.member)
+    }
+
     /// Who takes part, and whether a change of the voters is still under way.
     pub(crate) fn members(&self) -> (Members, bool) {
         let metrics = self.raft.server_metrics();
