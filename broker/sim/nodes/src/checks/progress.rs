@@ -27,6 +27,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let voters = cluster.voters.lock().clone();
         // A node that is late for the formation has an empty disk like any other, and votes only when it has the log.
         let is_formed = cluster.machines.iter().any(|machine| machine.has_served());
+        // New voters wait for one that runs and cannot read its disk yet: it may have the metadata of an existing cluster.
+        let hangs = |id: &i32| cluster.machine(*id).is_running() && Trouble::Hanging(*id).is_present();
+        if !is_formed && voters.iter().flatten().any(hangs) {
+            well_since.clear();
+        }
         for machine in &cluster.machines {
             // The others may form the quorum some time before the first of them serves.
             if !is_formed && Trouble::Down(machine.id).is_present() {

@@ -86,15 +86,32 @@ impl Operator {
 
     /// Moves a partition to the other log dir. At times the original stays.
     pub(super) async fn move_partition(&self, id: i32) {
-        let (_down, disk) = (self.interrupt(id).await, self.cluster.machine(id).disk());
+        let (down, disk) = (self.interrupt(id).await, self.cluster.machine(id).disk());
         let Some(from) = self.any_partition(&disk) else { return };
         let log_dirs = files::log_dirs(&self.cluster.world);
         let Some(log_dir) = log_dirs.iter().find(|log_dir| !from.starts_with(log_dir)) else { return };
 
         tracing::info!("OPERATOR copies {} to {log_dir}", from.display());
-        Volume::copy(&disk, &from).mount(&disk, &Path::new(log_dir).join(from.file_name().expect("it has a name")));
+        let (copy, to) =
+            (Volume::copy(&disk, &from), Path::new(log_dir).join(from.file_name().expect("it has a name")));
+        Volume::copy(&disk, &from).mount(&disk, &to);
         if rand::random_ratio(2, 3) {
-            remove(&disk, &from);
+            return remove(&disk, &from);
+        }
+
+        // If the metadata names neither log dir yet, the broker sets both directories aside and asks for one back.
+        drop(down);
+        while self.cluster.machine(id).node().is_none() {
+            self.read_complaints().await;
+            sleep(LOOK_AGAIN).await;
+        }
+        let is_missing = || disk.metadata(&from).is_err() && disk.metadata(&to).is_err();
+        if is_missing() {
+            let _down = self.take_down(&[id]).await;
+            if is_missing() {
+                tracing::info!("OPERATOR brings {} back", to.display());
+                copy.mount(&disk, &to);
+            }
         }
     }
 
