@@ -11,6 +11,7 @@ use std::{
 use clap::ValueEnum;
 
 use crate::{
+    pgo,
     shell::{Outcome, cargo, cargo_at, output_of, run, workspace},
     tools::Tools,
 };
@@ -77,27 +78,37 @@ impl Architecture {
             }
             return Ok(binary.canonicalize()?);
         }
-        run(&mut self.broker_build(profile)?)?;
-        let folder = if profile == "dev" { "debug" } else { profile };
-        Ok(self.target_dir().join(self.triple()).join(folder).join("milena"))
+        if profile == "dist" && self.is_native() {
+            pgo::build(self)?;
+        } else {
+            run(&mut self.broker_build(profile, &[])?)?;
+        }
+        Ok(self.broker_path(profile))
     }
 
-    pub(crate) fn broker_build(self, profile: &str) -> Outcome<Command> {
-        let mut build = self.cargo_build()?;
-        build.args(["--profile", profile, "--package=milena"]);
+    /// The binary of the last [`Self::broker_build`] with this profile.
+    pub(crate) fn broker_path(self, profile: &str) -> PathBuf {
+        let folder = if profile == "dev" { "debug" } else { profile };
+        self.target_dir().join(self.triple()).join(folder).join("milena")
+    }
+
+    /// The command that builds the broker. The compiler gets `flags` for every crate.
+    pub(crate) fn broker_build(self, profile: &str, flags: &[&str]) -> Outcome<Command> {
+        let mut build = self.cargo("rustc", flags)?;
+        build.args(["--profile", profile, "--package=milena", "--bin=milena"]);
         Ok(build)
     }
 
-    /// `cargo build` with the C toolchain of [`Tools::install_for_release`]. If Rust has no standard library for this
+    /// A command of cargo with the C toolchain of [`Tools::install_for_release`]. If Rust has no standard library for this
     /// architecture, the command compiles one.
-    pub(crate) fn cargo_build(self) -> Outcome<Command> {
+    pub(crate) fn cargo(self, subcommand: &str, flags: &[&str]) -> Outcome<Command> {
         let triple = self.triple();
         let library = output_of(Command::new("rustc").args(["--print", "target-libdir", "--target", &triple]));
         let mut build = if library.is_some_and(|dir| Path::new(&dir).exists()) {
-            cargo(["build"])
+            cargo([subcommand])
         } else {
             let bin = Tools::at_default().rust_with_sources()?.join("bin");
-            let mut build = cargo_at(&bin.join("cargo"), ["build", "-Zbuild-std=std,panic_abort"]);
+            let mut build = cargo_at(&bin.join("cargo"), [subcommand, "-Zbuild-std=std,panic_abort"]);
             build.env("RUSTC", bin.join("rustc")).env("RUSTC_BOOTSTRAP", "1");
             build
         };
@@ -105,8 +116,9 @@ impl Architecture {
 
         let (gcc, suffix) = (self.tool("gcc"), triple.replace('-', "_"));
         build.env(format!("CC_{suffix}"), &gcc).env(format!("AR_{suffix}"), self.tool("ar"));
+        let linker = format!("-Clinker={}", gcc.display());
         // With conda-forge's own specs, the binary would load libraries from the compiler's folder.
-        let flags = format!("-Clinker={}\x1f-Clink-arg=-specs=builtin.specs", gcc.display());
+        let flags = [&[linker.as_str(), "-Clink-arg=-specs=builtin.specs"], flags].concat().join("\x1f");
         build.env("CARGO_ENCODED_RUSTFLAGS", flags).env_remove("RUSTC_WORKSPACE_WRAPPER");
         Ok(build)
     }

@@ -61,7 +61,7 @@ pub(crate) fn run_task(binaries: &Binaries) -> Outcome<bool> {
 
 /// Builds the programs in [`GOLDEN`].
 pub(crate) fn tests_build() -> Outcome<Command> {
-    let mut build = Arm64.cargo_build()?;
+    let mut build = Arm64.cargo("build", &[])?;
     build.args(GOLDEN_PACKAGES.map(|name| format!("--package=milena-{name}")));
     // This includes a standard library that is compiled here. Without optimisation it is too slow to emulate.
     build.args(["--tests", "--config=profile.dev.package.\"*\".opt-level=1"]);

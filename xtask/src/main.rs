@@ -11,6 +11,7 @@ mod kafka_tests;
 mod nightly;
 mod package;
 mod parts;
+mod pgo;
 mod release;
 mod schema;
 mod shell;

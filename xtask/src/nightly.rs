@@ -12,7 +12,7 @@ use crate::{
     built::{Built, PLANTED_BUGS, compiler},
     gate::{Entry, Gate},
     parts::{UPGRADES_FROM, container_tests, earlier_broker, earlier_build},
-    release,
+    pgo, release,
     shell::{Outcome, cargo},
     side_by_side::{Background, Job},
     test::{
@@ -66,12 +66,14 @@ pub(crate) fn run() -> Outcome<bool> {
 
         let builds = Background::start(other_builds()?);
         long_runs(&mut gate, &built)?;
-        gate.section("the rest of the build of the release, the documentation and the other builds");
-        gate.join(builds, |_, _| true);
-        let binaries = [Architecture::Amd64.broker("dist", None)?, Architecture::Arm64.broker("dist", None)?];
-        test_release(&mut gate, &built, &binaries)?;
+        // Before the training of the release, which takes both cores from all other programs.
         gate.section("the rest of Apache Kafka's own tests");
         gate.join(kafka_tests, |_, _| true);
+        gate.section("the rest of the build of the release, the documentation and the other builds");
+        let amd64 = Architecture::Amd64.broker("dist", None);
+        gate.join(builds, |_, _| true);
+        let binaries = [amd64?, Architecture::Arm64.broker("dist", None)?];
+        test_release(&mut gate, &built, &binaries)?;
         // Last, because emulated nodes are slow enough without other tests beside them.
         arm64::run(&mut gate, &built.program("compat")?, &binaries)?;
     }
@@ -102,14 +104,11 @@ fn kafka_tests(built: &Built) -> Outcome<Job> {
 /// The code that the gate does not compile.
 fn other_builds() -> Outcome<Vec<Job>> {
     Tools::at_default().install_for_release()?;
-    let mut jobs = Vec::new();
-    for architecture in Architecture::ALL {
-        jobs.push(job(
-            &format!("build of the release for {}", architecture.name()),
-            architecture.broker_build("dist")?,
-        ));
-    }
-    jobs.push(job("build of the tests for arm64", arm64::tests_build()?));
+    let mut jobs = vec![
+        job("build for amd64 with counters", pgo::instrumented_build(Architecture::Amd64)?),
+        job("build of the release for arm64", Architecture::Arm64.broker_build("dist", &[])?),
+        job("build of the tests for arm64", arm64::tests_build()?),
+    ];
     jobs.extend(lints_and_documentation());
     for commit in UPGRADES_FROM {
         jobs.push(job(&format!("build of {commit}"), earlier_build(commit)?.0));

@@ -20,7 +20,7 @@ use crate::{
 /// The commit of the last release, and the oldest one that has clusters.
 pub(crate) const UPGRADES_FROM: [&str; 2] = ["c856783", "79ed68f"];
 
-/// Builds the fastest binary for this machine, and returns its path.
+/// Builds `dist` with this machine's own tools and without a training. Returns the binary's path.
 pub(crate) fn dist_broker() -> Outcome<PathBuf> {
     run(&mut cargo(["build", "--locked", "--profile=dist", "--package=milena"]))?;
     Ok(workspace().join("target/dist/milena"))

@@ -44,8 +44,9 @@ use clap::Args;
 use serde_json::json;
 
 use crate::{
+    architecture::Architecture::Amd64,
     parts,
-    shell::{Outcome, print_line, say, workspace},
+    shell::{Outcome, is_installed, print_line, say, workspace},
     tools::{KAFKA_VERSION, Tools},
 };
 use brokers::Program;
@@ -153,12 +154,17 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
     Ok(Session { options, named, milena, kafka, runs, calibrations: Vec::new() })
 }
 
-/// The binary that `MILENA_BIN` names, or the `dist` build of this tree.
+/// The binary that `MILENA_BIN` names, or the one that a release of this tree would have.
 fn milena_binary() -> Outcome<PathBuf> {
     if let Some(binary) = std::env::var_os("MILENA_BIN") {
         return Ok(binary.into());
     }
-    parts::dist_broker()
+    if !Amd64.is_native() || !is_installed("micromamba") {
+        say("the broker is built without profile-guided optimisation, which needs amd64 and micromamba");
+        return parts::dist_broker();
+    }
+    Tools::at_default().install_gcc(Amd64)?;
+    Amd64.broker("dist", None)
 }
 
 fn publish(runs: &Runs, took: Duration) {

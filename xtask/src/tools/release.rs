@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use super::{DebianPackage, Tools, conda_forge, download, install_missing};
+use super::{DebianPackage, Tools, conda_forge, download, install_debian_packages, install_missing};
 use crate::{
     architecture::Architecture,
     release::dockerfile,
@@ -48,15 +48,29 @@ impl Tools {
         }
         install_missing(DEBIAN_PACKAGES)?;
         for architecture in Architecture::ALL {
-            let platform = if architecture == Architecture::Amd64 { "linux-64" } else { "linux-aarch64" };
-            let packages = format!("gcc_impl_{platform}={GCC_VERSION} sysroot_{platform}={GLIBC_VERSION}");
-            install_from_conda_forge(&self.gcc(architecture), &packages)?;
+            self.install_gcc(architecture)?;
             self.unpack_debian(architecture)?;
         }
         let version = rust_version()?;
         install_from_conda_forge(&self.rust_with_sources()?, &format!("rust={version} rust-src={version}"))?;
         install_from_conda_forge(&self.dir.join("actionlint"), ACTIONLINT)?;
         self.install_kubernetes()
+    }
+
+    pub(crate) fn install_gcc(&self, architecture: Architecture) -> Outcome {
+        let platform = if architecture == Architecture::Amd64 { "linux-64" } else { "linux-aarch64" };
+        let packages = format!("gcc_impl_{platform}={GCC_VERSION} sysroot_{platform}={GLIBC_VERSION}");
+        install_from_conda_forge(&self.gcc(architecture), &packages)
+    }
+
+    /// Installs what profile-guided optimisation needs. Returns the `llvm-profdata` of the compiler's LLVM.
+    pub(crate) fn install_for_training(&self) -> Outcome<PathBuf> {
+        install_debian_packages()?;
+        let versions = output_of(Command::new("rustc").arg("-vV")).ok_or("rustc does not answer")?;
+        let version = versions.lines().find_map(|line| line.strip_prefix("LLVM version: "));
+        let dir = self.dir.join("llvm");
+        install_from_conda_forge(&dir, &format!("llvm-tools={}", version.ok_or("rustc names no LLVM")?))?;
+        Ok(dir.join("bin/llvm-profdata"))
     }
 
     /// The folder of a C toolchain.

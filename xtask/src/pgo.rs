@@ -1,0 +1,55 @@
+//! Profile-guided optimisation: a first broker counts its branches under the benchmark, and the counts guide the build of a second one.
+//!
+//! `docs/decisions/0014-build-profiles.md` has the gain and the cost.
+
+use std::{env, fs, path::PathBuf, process::Command, time::UNIX_EPOCH};
+
+use crate::{
+    architecture::Architecture,
+    shell::{Outcome, empty_dir, run, workspace},
+    tools::Tools,
+};
+
+/// The workloads of the training. None of them needs a JVM.
+const WORKLOADS: &str = "W3,W4,W6,W8,W14,W22/10,W22/848/10,W40,W41,W43,W44,W45/lz4";
+
+/// The benchmark kills its nodes, so their counters must be a mapped file. That needs this flag, and `%c` in the file's name.
+const MAPPED_COUNTERS: &str = "-Cllvm-args=-runtime-counter-relocation";
+/// A mapped file has no room for the values that LLVM would record beside the counters.
+const COUNTERS_ONLY: &str = "-Cllvm-args=-disable-vp";
+
+/// Builds the `dist` broker of this machine's architecture. It trains again only if the code or the commit has changed.
+pub(crate) fn build(architecture: Architecture) -> Outcome {
+    run(&mut instrumented_build(architecture)?)?;
+    let counts = format!("-Cprofile-use={}", train(architecture)?.display());
+    run(&mut architecture.broker_build("dist", &[&counts, COUNTERS_ONLY])?)
+}
+
+/// The command that builds the broker with counters.
+pub(crate) fn instrumented_build(architecture: Architecture) -> Outcome<Command> {
+    let mut build = architecture.broker_build("dist", &["-Cprofile-generate", MAPPED_COUNTERS, COUNTERS_ONLY])?;
+    // The crates have their counters before the link, so it need not optimise for minutes.
+    build.args(["--", "-Copt-level=0"]);
+    Ok(build)
+}
+
+/// Runs the workloads on the broker with counters, and returns the file with the counts.
+fn train(architecture: Architecture) -> Outcome<PathBuf> {
+    let (broker, dir) = (architecture.broker_path("dist"), workspace().join("target/pgo"));
+    let built_at = fs::metadata(&broker)?.modified()?.duration_since(UNIX_EPOCH)?;
+    let counts = dir.join(format!("{}.profdata", built_at.as_secs()));
+    if counts.exists() {
+        return Ok(counts);
+    }
+
+    let mut profdata = Command::new(Tools::at_default().install_for_training()?);
+    let (raw, unfinished) = (empty_dir(dir)?.join("raw"), counts.with_extension("tmp"));
+    let mut bench = Command::new(env::current_exe()?);
+    bench.args(["bench", "--milena-only", "--rounds=1", "--only", WORKLOADS]);
+    run(bench.env("MILENA_BIN", broker).env("LLVM_PROFILE_FILE", raw.join("%p%c.profraw")))?;
+
+    // `--sparse` leaves out the functions that never ran, such as those of compaction. LLVM would optimise them for size.
+    run(profdata.args(["merge", "--sparse", "--output"]).args([&unfinished, &raw]))?;
+    fs::rename(unfinished, &counts)?;
+    Ok(counts)
+}
