@@ -24,7 +24,7 @@ use crate::shell::{Outcome, say};
 const NODES: usize = 3;
 const READING_SECONDS: f64 = 3.0;
 const WARM_UP_READING_SECONDS: f64 = 5.0;
-const WARM_UP_LIMIT: Duration = Duration::from_mins(8);
+const WARM_UP_LIMIT: Duration = Duration::from_mins(15);
 
 pub(super) const WIDE: Load = Load {
     id: "W40",

@@ -100,6 +100,15 @@ impl Options {
         if self.quick { 1 } else { self.rounds }
     }
 
+    /// The performance page has fewer rounds of the long workloads in which no Kafka broker takes part.
+    fn rounds_of(&self, id: &str) -> u32 {
+        match report::numbers_in(id).first() {
+            Some(30..=35 | 50..=63) if self.is_for_page() => self.rounds().min(3),
+            Some(70..=73) if self.is_for_page() => 1,
+            _ => self.rounds(),
+        }
+    }
+
     /// Whether Kafka runs only where `docs/performance.md` shows it.
     fn is_for_page(&self) -> bool {
         self.only.iter().any(|name| name == "page" || name == "whole-page")

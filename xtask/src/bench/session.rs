@@ -23,7 +23,7 @@ use crate::shell::{Outcome, say};
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE_WINDOW: Duration = Duration::from_secs(5);
 const QUICK_IDLE_WINDOW: Duration = Duration::from_millis(200);
-const WARM_UP_LIMIT: Duration = Duration::from_mins(7);
+const WARM_UP_LIMIT: Duration = Duration::from_mins(20);
 const CALIBRATION_MEGABYTES: u64 = 1000;
 const QUICK_CALIBRATION_MEGABYTES: u64 = 10;
 
@@ -88,7 +88,7 @@ impl Session<'_> {
         let is_left_out = self.options.is_for_page() && ["W30", "W31", "W32", "W33", "W34"].contains(&id);
         let with_kafka = !self.is_smoke_run_of_all() && !is_left_out;
         programs.extend(self.kafka.iter().filter(|_| with_kafka).map(|kafka| (Contender::KafkaWarm, kafka)));
-        let outcome = run(&mut self.runs, &programs, self.options.rounds());
+        let outcome = run(&mut self.runs, &programs, self.options.rounds_of(id));
         self.runs.conclude(id, outcome)
     }
 

@@ -27,7 +27,7 @@ const QUICK_RECORDS: u64 = 10_000;
 const SPARE_RECORDS: u64 = 10_000;
 /// The rounds that warm the client's JVM up before Milena is measured.
 const CLIENT_WARM_UP_ROUNDS: usize = 4;
-const WARM_UP_LIMIT: Duration = Duration::from_mins(2);
+const WARM_UP_LIMIT: Duration = Duration::from_mins(3);
 
 /// A consumer takes one batch at a time.
 const JOBS: Job = workload::fill(100, &[("batch.num.messages", "100")]);

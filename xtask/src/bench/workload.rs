@@ -88,7 +88,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "produce, 1 KB messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
-        job: bulk(1000, (1_500_000, 80_000), "1"),
+        job: bulk(1000, (1_000_000, 80_000), "1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -96,7 +96,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "the same over 16 partitions, acks=all",
         partitions: 16,
         topic: &[],
-        job: bulk(1000, (1_000_000, 80_000), "-1"),
+        job: bulk(1000, (600_000, 80_000), "-1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -106,7 +106,7 @@ pub(crate) const ALL: &[Workload] = &[
         topic: &[],
         job: Job::Produce {
             message_bytes: 1000,
-            messages: 500_000,
+            messages: 300_000,
             quick_messages: 60_000,
             rate: None,
             acks: "1",
@@ -121,7 +121,7 @@ pub(crate) const ALL: &[Workload] = &[
         topic: &[],
         job: Job::Produce {
             message_bytes: 100,
-            messages: 100_000,
+            messages: 60_000,
             quick_messages: 15_000,
             rate: None,
             acks: "1",
@@ -174,7 +174,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "produce, 100 B messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
-        job: bulk(100, (5_000_000, 100_000), "1"),
+        job: bulk(100, (3_000_000, 100_000), "1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -198,7 +198,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "W1 with TLS",
         partitions: 1,
         topic: &[],
-        job: bulk(1000, (750_000, 20_000), "1"),
+        job: bulk(1000, (500_000, 20_000), "1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
