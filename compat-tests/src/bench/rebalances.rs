@@ -84,7 +84,10 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         "leave_latencies_us": microseconds(&leaves),
     });
     print_line(&printed.to_string());
-    Ok(())
+
+    // The benchmark closes the input when it has read the broker's counters. Members that stayed would expire in a later workload.
+    std::io::stdin().read_line(&mut String::new())?;
+    (1..plan.members).try_for_each(|_| group.leave())
 }
 
 /// Lets every client send a request, then reads all answers: the broker works on them together.

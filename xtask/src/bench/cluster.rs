@@ -138,7 +138,7 @@ impl Cluster {
                 return self.bulk(runs, Contender::KafkaWarming);
             };
             let step = Clients::start(runs, &self.nodes, load)?.step(load.rate, WARM_UP_READING_SECONDS)?;
-            Ok(Cost { value: step.brokers.cpu_seconds * 1e6 / step.records, unit: "µs/record" })
+            Ok(Cost::of(&step.brokers, step.records / 1e6, "µs/record"))
         };
         warm_up::run(runs, &self.nodes, &ids().filter(is_needed).collect::<Vec<_>>(), WARM_UP_LIMIT, read, |_| Ok(()))
     }
@@ -153,7 +153,7 @@ impl Cluster {
         let run = runs.drive(&self.nodes[0], &REPLICATED)?;
         let spent = usage.spent()?;
 
-        let (workload, cost) = (REPLICATED.id, Cost { value: spent.cpu_seconds / run.gigabytes, unit: "s/GB" });
+        let (workload, cost) = (REPLICATED.id, Cost::of(&spent, run.gigabytes, "s/GB"));
         say(&format!("{workload} {contender:?}: {:.2} CPU seconds a GB", cost.value));
         let mut add = |name, unit, value| runs.report.add(contender, None, Metric { workload, name, unit }, value);
         add("CPU of all brokers", cost.unit, cost.value);
@@ -174,10 +174,14 @@ impl Cluster {
         self.readings(runs, &mut clients, &Load { id: format!("{}/low", load.id).leak(), rate: low_rate, ..*load })
     }
 
-    /// Takes a reading in each round. The first overload ends them.
+    /// Takes a reading in each round. Two overloads in a row end them.
     fn readings(&self, runs: &mut Runs, clients: &mut Clients, load: &Load) -> Outcome {
         for _ in 0..self.rounds {
-            let step = clients.step(load.rate, READING_SECONDS)?;
+            let mut step = clients.step(load.rate, READING_SECONDS)?;
+            // One pause of the machine or one burst of the JIT compilers is no overload.
+            if step.is_overloaded() {
+                step = clients.step(load.rate, READING_SECONDS)?;
+            }
             step.record(runs, self.contender, load.id);
             if step.is_overloaded() {
                 return Ok(());

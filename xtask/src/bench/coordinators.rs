@@ -44,7 +44,7 @@ pub(crate) fn run(
         }
     }
     command.args(["--broker", &broker.address().to_string(), "--topic", topic, "--seconds", &seconds.to_string()]);
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().ok_or("no pipe to the client")?).lines();
     let mut line = || -> Outcome<_> { Ok(lines.next().ok_or("the client ended early")??) };
     let ready = line()?;
@@ -54,7 +54,10 @@ pub(crate) fn run(
     let (usage, client_before) = (Usage::of(&[broker.pid()])?, measure::cpu_of(child.id())?);
     let printed = line()?;
     let (spent, client_after) = (usage.spent()?, measure::cpu_of(child.id())?);
-    child.wait()?;
+    // This closes the client's input first.
+    if !child.wait()?.success() {
+        return Err(format!("the client on {topic} failed").into());
+    }
     let mut run = read(&printed).ok_or_else(|| format!("the client on {topic} says {printed}"))?;
     run.broker = spent;
     run.client_cpu = client_after.saturating_sub(client_before);

@@ -12,6 +12,7 @@ use super::{
     report::Metric,
     runs::{Runs, Turn, topic_named},
     steady::light_p99_us,
+    usage::Usage,
     warm_up::Cost,
     workload::Workload,
 };
@@ -27,6 +28,7 @@ pub(super) fn beside_a_reader(
 ) -> Outcome<Cost> {
     let topic = topic_named(read);
     let log = broker.data().join(format!("{topic}-0"));
+    let usage = Usage::of(&[broker.pid()])?;
     let alone = light_p99_us(runs, broker)?;
 
     machine::evict(&[&log])?;
@@ -63,5 +65,5 @@ pub(super) fn beside_a_reader(
     add("p99 beside the reader", "µs", beside);
     add("p99 beside the reader", "times that alone", beside / alone);
     add("read from the device", "MB/s", fetched / 1e6 / seconds);
-    Ok(Cost { value: beside, unit: "µs at p99" })
+    Ok(Cost { value: beside, unit: "µs at p99", compilers_percent: usage.spent()?.compilers_percent_of_a_core() })
 }

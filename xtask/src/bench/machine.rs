@@ -46,19 +46,13 @@ impl Calibration {
         })
     }
 
-    /// Whether a round that began like this may be compared with one that began like `best`.
-    pub(crate) fn is_comparable_with(self, best: Self) -> bool {
-        let within = |value: f64, best: f64| value <= 1.5 * best;
-        within(self.append_seconds_per_gigabyte, best.append_seconds_per_gigabyte)
-            && within(self.loop_seconds, best.loop_seconds)
-    }
-
-    /// The best of both values.
-    pub(crate) fn best_of(self, other: Self) -> Self {
-        Self {
-            append_seconds_per_gigabyte: self.append_seconds_per_gigabyte.min(other.append_seconds_per_gigabyte),
-            loop_seconds: self.loop_seconds.min(other.loop_seconds),
-        }
+    /// Whether the machine was more than 1.5 times slower than in the median of `all`.
+    pub(crate) fn is_disturbed(self, all: &[Self]) -> bool {
+        let exceeds = |figure: fn(&Self) -> f64| {
+            let much_faster = all.iter().filter(|other| figure(&self) > 1.5 * figure(other));
+            much_faster.count() * 2 >= all.len()
+        };
+        exceeds(|it| it.append_seconds_per_gigabyte) || exceeds(|it| it.loop_seconds)
     }
 }
 
@@ -140,5 +134,18 @@ pub(crate) fn warn_if_busy() {
         say(&format!(
             "the load average is {one_minute}: others are at work here, so the figures are not to be published"
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_round_is_disturbed_and_a_fast_one_drops_no_other() {
+        let all = [(0.5, 1.0), (1.0, 1.0), (1.0, 1.6), (1.4, 1.0), (1.6, 1.0)].map(
+            |(append_seconds_per_gigabyte, loop_seconds)| Calibration { append_seconds_per_gigabyte, loop_seconds },
+        );
+        assert_eq!(all.map(|it| it.is_disturbed(&all)), [false, false, true, false, true]);
     }
 }

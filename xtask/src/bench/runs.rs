@@ -23,8 +23,8 @@ const PRIMED_FROM_BYTES: u64 = 100_000_000;
 const FETCHED_SHARE_MIN: f64 = 0.9;
 /// The partitions that a topic has at most in a smoke run: a JVM that has just been started takes long for a thousand.
 const QUICK_PARTITIONS: i32 = 16;
-/// Longer than `log.segment.delete.delay.ms` of both brokers.
-const DELETED_AFTER: Duration = Duration::from_secs(1);
+/// Longer than `log.segment.delete.delay.ms` of both brokers, and than the removal of the files.
+const DELETED_AFTER: Duration = Duration::from_secs(3);
 
 /// Whose run it is, and of which round; none outside the rounds.
 #[derive(Clone, Copy)]
@@ -226,7 +226,7 @@ fn cost_of(figure: Figure, run: &Run) -> Cost {
         Figure::PerTransaction => (run.requests / 1e6, "µs/transaction"),
         Figure::PerRebalance => (run.requests / 1e3, "ms/rebalance"),
     };
-    Cost { value: run.broker.cpu_seconds / units, unit }
+    Cost::of(&run.broker, units, unit)
 }
 
 fn topic_of(workload: &Workload) -> String {

@@ -21,6 +21,8 @@ use crate::shell::{Outcome, say};
 
 /// After a start, a JVM is busy with itself for some seconds.
 const SETTLE: Duration = Duration::from_secs(5);
+/// After a pause, a broker first runs the timers that are overdue.
+const OVERDUE_TIMERS: Duration = Duration::from_millis(200);
 const IDLE_WINDOW: Duration = Duration::from_secs(5);
 const QUICK_IDLE_WINDOW: Duration = Duration::from_millis(200);
 const WARM_UP_LIMIT: Duration = Duration::from_mins(20);
@@ -217,6 +219,7 @@ impl Session<'_> {
         for workload in &workloads {
             for (contender, broker) in &mut *turns {
                 broker.resume()?;
+                sleep(OVERDUE_TIMERS);
                 let outcome = self.runs.measure(broker, Turn { contender: *contender, round: Some(round) }, workload);
                 self.runs.conclude(&format!("{}, {contender:?}", workload.id), outcome.map(drop))?;
                 broker.pause()?;
@@ -232,17 +235,16 @@ impl Session<'_> {
     }
 
     fn drop_disturbed_rounds(&mut self) {
-        let Some(best) = self.calibrations.iter().copied().reduce(Calibration::best_of) else { return };
         let disturbed: Vec<u32> = (0..)
             .zip(&self.calibrations)
-            .filter(|(_, calibration)| !calibration.is_comparable_with(best))
+            .filter(|(_, calibration)| calibration.is_disturbed(&self.calibrations))
             .map(|(round, _)| round)
             .collect();
         if disturbed.len() == self.calibrations.len() {
-            return say("no round is comparable with the best of all: none is dropped, and none is worth publishing");
+            return say("all rounds are disturbed: none is dropped, and none is worth publishing");
         }
         for round in disturbed {
-            say(&format!("round {} is dropped: the machine was slower than 1.5 times its best", round + 1));
+            say(&format!("round {} is dropped: the machine was slower than 1.5 times its median", round + 1));
             self.runs.report.drop_round(round);
         }
     }

@@ -50,7 +50,7 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
         consumers.ask(&records.to_string())?;
         usage.spent()
     };
-    let cost = |spent: &Spent| Cost { value: spent.cpu_seconds * 1e6 / records as f64, unit: "µs/record" };
+    let cost = |spent: &Spent| Cost::of(spent, records as f64 / 1e6, "µs/record");
     if growth.contender == Contender::Milena {
         (0..CLIENT_WARM_UP_ROUNDS).try_for_each(|_| round(growth.runs).map(drop))?;
     } else {

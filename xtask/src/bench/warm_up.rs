@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::{brokers::Broker, pinned, report::short, runs::Runs, section, usage::Usage};
+use super::{brokers::Broker, pinned, report::short, runs::Runs, section, usage::Spent};
 use crate::shell::{Outcome, say};
 
 /// The share of a core that the JIT compilers of a warm Kafka take at most.
@@ -21,6 +21,15 @@ const FALLS_BELOW: f64 = 0.97;
 pub(super) struct Cost {
     pub(super) value: f64,
     pub(super) unit: &'static str,
+    /// The share of a core that the JIT compilers took during the reading.
+    pub(super) compilers_percent: f64,
+}
+
+impl Cost {
+    /// The CPU seconds for each of so many units of work.
+    pub(super) fn of(spent: &Spent, units: f64, unit: &'static str) -> Self {
+        Self { value: spent.cpu_seconds / units, unit, compilers_percent: spent.compilers_percent_of_a_core() }
+    }
 }
 
 /// The warm-up of one workload, with an entry for each round.
@@ -43,7 +52,7 @@ impl Curve {
             && self.compilers_percent.last().is_some_and(|percent| *percent <= COMPILERS_PERCENT_MAX)
     }
 
-    fn add(&mut self, Cost { value, unit }: Cost, compilers_percent: f64) {
+    fn add(&mut self, Cost { value, unit, compilers_percent }: Cost) {
         unit.clone_into(&mut self.unit);
         self.figures.push((value * 1e3).round() / 1e3);
         self.compilers_percent.push(compilers_percent.round());
@@ -54,7 +63,7 @@ impl Curve {
 }
 
 /// Warms `nodes` up on both cores, and adds a curve for each workload to the report. No round begins after `limit`, and a smoke
-/// run has one round. A workload that fails is noted, and stays cold.
+/// run has one round. A workload that fails twice in a row is noted, and stays cold.
 pub(super) fn run(
     runs: &mut Runs,
     nodes: &[Broker],
@@ -71,10 +80,13 @@ pub(super) fn run(
     let mut cold: Vec<_> = workloads.iter().map(|&id| Curve { workload: id.to_owned(), ..Curve::default() }).collect();
     while !cold.is_empty() {
         for mut curve in std::mem::take(&mut cold) {
-            let (usage, part) = (Usage::of_nodes(nodes)?, format!("the warm-up of {}", curve.workload));
-            let cost = read(runs, &curve.workload);
-            let compilers_percent = usage.spent()?.compilers_percent_of_a_core();
-            let outcome = cost.map(|cost| curve.add(cost, compilers_percent));
+            let part = format!("the warm-up of {}", curve.workload);
+            // A cold Kafka may be too slow for a client's timeouts.
+            let cost = read(runs, &curve.workload).or_else(|error| {
+                say(&format!("{part}: {error}; once more"));
+                read(runs, &curve.workload)
+            });
+            let outcome = cost.map(|cost| curve.add(cost));
             if outcome.is_err() || curve.is_warm() {
                 runs.report.warm_ups.push(curve);
             } else {
@@ -113,7 +125,7 @@ mod tests {
     fn warm_after(figures: &[f64], compilers_percent: f64) -> Option<usize> {
         let mut curve = Curve::default();
         figures.iter().find_map(|&value| {
-            curve.add(Cost { value, unit: "s/GB" }, compilers_percent);
+            curve.add(Cost { value, unit: "s/GB", compilers_percent });
             curve.is_warm().then_some(curve.figures.len())
         })
     }
