@@ -78,7 +78,7 @@ impl Architecture {
             }
             return Ok(binary.canonicalize()?);
         }
-        if profile == "dist" && self.is_native() {
+        if profile == "dist" && self == Self::Amd64 && self.is_native() {
             pgo::build(self)?;
         } else {
             run(&mut self.broker_build(profile, &[])?)?;

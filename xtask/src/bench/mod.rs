@@ -144,10 +144,10 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
     let (dir, quick) = (workspace().join("target/bench"), options.quick);
     fs::create_dir_all(&dir)?;
     let client = Client::build(&dir, quick)?;
-    let milena = Program::milena(&milena_binary()?)?;
     // A smoke run ends before the optimising compiler pays.
     let jvm_options: &[&str] = if quick { &["-XX:TieredStopAtLevel=1"] } else { &[] };
     let kafka = (!options.milena_only).then(|| Program::kafka(Tools::at_default().dir(), jvm_options)).transpose()?;
+    let milena = Program::milena(&milena_binary(options)?)?;
     pinned::move_to_client_core()?;
 
     let mut conditions = machine::conditions(milena.executable(), kafka.as_ref().map(Program::executable));
@@ -164,12 +164,12 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
 }
 
 /// The binary that `MILENA_BIN` names, or the one that a release of this tree would have.
-fn milena_binary() -> Outcome<PathBuf> {
+fn milena_binary(options: &Options) -> Outcome<PathBuf> {
     if let Some(binary) = std::env::var_os("MILENA_BIN") {
         return Ok(binary.into());
     }
-    if !Amd64.is_native() || !is_installed("micromamba") {
-        say("the broker is built without profile-guided optimisation, which needs amd64 and micromamba");
+    if options.quick || !Amd64.is_native() || !is_installed("micromamba") {
+        say("the broker is built without profile-guided optimisation, which needs amd64, micromamba and no --quick");
         return parts::dist_broker();
     }
     Tools::at_default().install_gcc(Amd64)?;
