@@ -29,6 +29,7 @@ pub(crate) fn build(architecture: Architecture) -> Outcome {
 pub(crate) fn instrumented_build(architecture: Architecture) -> Outcome<Command> {
     let mut build = architecture.broker_build("dist", &["-Cprofile-generate", MAPPED_COUNTERS, COUNTERS_ONLY])?;
     // The crates have their counters before the link, so it need not optimise for minutes.
+    // The counts of `main.rs` then do not fit the second build, which warns of that.
     build.args(["--", "-Copt-level=0"]);
     Ok(build)
 }

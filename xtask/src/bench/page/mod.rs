@@ -5,13 +5,13 @@
 mod chart;
 mod rows;
 
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::{collections::BTreeSet, fmt::Display, fs, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    cluster, growth,
+    growth,
     report::{numbers_in, short},
     warm_up::{self, COMPILERS_PERCENT_MAX, Curve},
 };
@@ -22,9 +22,6 @@ const PAGE: &str = "docs/performance.md";
 const COPY: &str = "docs/performance/run.json";
 const BEGIN: &str = "<!-- `cargo xtask charts` generates everything from here -->\n";
 const END: &str = "<!-- to here -->\n";
-const COLUMNS: &str = "| id | | | Milena | Kafka | Milena / Kafka | run |\n|---|---|---|--:|--:|--:|--:|";
-const WARM_UPS_HEAD: &str = "\n## Kafka's warm-up\n\n\
-    | id | | figure of each round, on both cores | at the end | run |\n|---|---|---|---|--:|";
 
 /// One or more runs of the benchmark.
 #[derive(Default, Deserialize)]
@@ -104,6 +101,9 @@ impl Results {
         let rows = run["results"].as_array().ok_or("this is no JSON of `cargo xtask bench`")?;
         let mut conditions = run["conditions"].clone();
         conditions.as_object_mut().ok_or("the run has no conditions")?.remove("calibrations");
+        for key in ["dropped_rounds", "failures"] {
+            conditions[key] = run[key].clone();
+        }
 
         let workloads: BTreeSet<String> = rows.iter().map(|row| text(&row["workload"])).collect();
         self.figures.retain(|figure| !workloads.contains(&figure.workload));
@@ -146,16 +146,15 @@ impl Results {
         self.is_warm(workload) && !cells.any(|cell| matches!(cell, Some(Cell::Overloaded)))
     }
 
-    /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. A run that has neither figure
-    /// had a fixed warm-up, which is enough only for the workloads of one node.
+    /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. W17 and W18 need no warm-up,
+    /// and W30 to W34 lack one.
     fn is_warm(&self, workload: &str) -> bool {
         let run = self.runs.iter().find(|run| run.workloads.contains(workload));
         let curve = run.and_then(|run| warm_up::curve_of(&run.warm_ups, workload));
         let compilers = self.figures_of(workload).find(|figure| figure.metric == "JIT compilers");
         let compilers = compilers.and_then(|figure| figure.kafka?.median());
         if curve.is_none() && compilers.is_none() {
-            let mut others = cluster::ids().chain(growth::ALL.map(|(id, ..)| id));
-            return !others.any(|id| workload.starts_with(id));
+            return !growth::ALL.iter().any(|(id, ..)| workload.starts_with(id));
         }
         curve.is_none_or(Curve::is_warm) && compilers.is_none_or(|percent| percent <= COMPILERS_PERCENT_MAX)
     }
@@ -171,11 +170,12 @@ impl Results {
         }
         lines.extend(self.runs.iter().enumerate().map(|(index, run)| describe(index + 1, &run.conditions)));
 
+        let columns = self.head("| id | | | Milena | Kafka | Milena / Kafka |", "|---|---|---|--:|--:|--:|");
         // A table without figures is left out.
         let mut heading = None;
         for row in TABLE {
             if row.workload.is_empty() {
-                heading = Some(format!("\n### {}\n\n{COLUMNS}", row.label));
+                heading = Some(format!("\n### {}\n\n{columns}", row.label));
             }
             let Some(figure) = self.find(row) else { continue };
             lines.extend(heading.take());
@@ -185,19 +185,20 @@ impl Results {
             let (id, label, unit) = (row.workload, row.label, &figure.unit);
             let otherwise = if figure.kafka.is_some() && !self.is_warm(id) { "not warm" } else { "" };
             let ratio = ratio.as_deref().unwrap_or(otherwise);
-            let run = self.runs.iter().take_while(|run| !run.workloads.contains(id)).count() + 1;
+            let run = self.run_cell(self.runs.iter().take_while(|run| !run.workloads.contains(id)).count() + 1);
             let metric = &figure.metric;
-            lines.push(format!("| {id} | {label} | {metric}, {unit} | {milena} | {kafka} | {ratio} | {run} |"));
-            lines.extend(figure.floor_row(run));
+            lines.push(format!("| {id} | {label} | {metric}, {unit} | {milena} | {kafka} | {ratio} |{run}"));
+            lines.extend(figure.floor_row(&run));
         }
 
         lines.push("\n## Where Kafka wins\n".to_owned());
         let wins: Vec<_> = self.figures.iter().filter_map(Figure::win_of_kafka).collect();
         if wins.is_empty() {
-            lines.push("Kafka has the better median in no figure of [the runs](performance/run.json).".to_owned());
+            lines.push("Kafka has the better median in no figure of [the results](performance/run.json).".to_owned());
         } else {
-            lines
-                .push("Kafka has the better median in these figures of [the runs](performance/run.json):\n".to_owned());
+            lines.push(
+                "Kafka has the better median in these figures of [the results](performance/run.json):\n".to_owned(),
+            );
         }
         lines.extend(wins);
         lines.extend(self.warm_ups());
@@ -214,13 +215,27 @@ impl Results {
             for curve @ Curve { workload, unit, figures, .. } in curves {
                 let figures: Vec<_> = figures.iter().copied().map(short).collect();
                 let end = if curve.is_warm() { "warm" } else { "not warm" };
-                lines.push(format!("| {workload} | {unit} | {} | {end} | {number} |", figures.join(", ")));
+                lines.push(format!(
+                    "| {workload} | {unit} | {} | {end} |{}",
+                    figures.join(", "),
+                    self.run_cell(number)
+                ));
             }
         }
         if !lines.is_empty() {
-            lines.insert(0, WARM_UPS_HEAD.to_owned());
+            let columns = self.head("| id | | figure of each round, on both cores | at the end |", "|---|---|---|---|");
+            lines.insert(0, format!("\n## Kafka's warm-up\n\n{columns}"));
         }
         lines
+    }
+
+    fn head(&self, names: &str, alignments: &str) -> String {
+        format!("{names}{}\n{alignments}{}", self.run_cell("run"), self.run_cell("--:"))
+    }
+
+    /// A table's last column names the run, if there are several.
+    fn run_cell(&self, text: impl Display) -> String {
+        if self.runs.len() > 1 { format!(" {text} |") } else { String::new() }
     }
 }
 
@@ -235,12 +250,12 @@ impl Figure {
     }
 
     /// A row with the floor, and with each broker's median as a multiple of it.
-    fn floor_row(&self, run: usize) -> Option<String> {
+    fn floor_row(&self, run: &str) -> Option<String> {
         let (floor, Self { workload, metric, unit, .. }) = (self.floor?, self);
         let times = |cell: Option<Cell>| Some(short(cell?.median()? / floor.median()?));
         let [milena, kafka] = [self.milena, self.kafka].map(|cell| times(cell).unwrap_or_default());
         let label = format!("[floor](benchmark.md#floors): {} {unit}", floor.text());
-        Some(format!("| {workload} | {label} | {metric}, times the floor | {milena} | {kafka} |  | {run} |"))
+        Some(format!("| {workload} | {label} | {metric}, times the floor | {milena} | {kafka} |  |{run}"))
     }
 
     /// A line of the list, if Kafka is better.
@@ -284,19 +299,20 @@ impl Cell {
     }
 }
 
-/// A line about the commit, the machine and the Kafka of a run. A run whose JSON was not kept has its `machine` in words,
-/// and may lack the commit and the date.
+/// A line about the commit, the machine and the Kafka of a run, and about the readings that it lacks.
 fn describe(number: usize, run: &Value) -> String {
-    let [command, processor, kernel, librdkafka] =
-        ["command", "processor", "kernel", "librdkafka"].map(|key| text(&run[key]));
-    let commit = run["commit"].as_str().map(|it| format!(" at commit `{it}`")).unwrap_or_default();
-    let [date, java] = ["date", "java"].map(|key| run[key].as_str().map(|it| format!(", {it}")).unwrap_or_default());
+    let [command, commit, date, processor, kernel, librdkafka] =
+        ["command", "commit", "date", "processor", "kernel", "librdkafka"].map(|key| text(&run[key]));
     let kilobytes: f64 = text(&run["memory"]).trim_end_matches(" kB").parse().unwrap_or(0.0);
     let (cores, gigabytes, kernel) =
         (&run["cores"], kilobytes / 1024.0 / 1024.0, kernel.split('-').next().unwrap_or(""));
-    let detected = format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, librdkafka {librdkafka}");
-    let kafka = run["kafka"].as_str().map(|it| format!(", Apache Kafka {it}")).unwrap_or_default();
-    format!("{number}. `{command}`{commit}{date}: {}{java}{kafka}.", run["machine"].as_str().unwrap_or(&detected))
+    let machine = format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, librdkafka {librdkafka}");
+    let kafka =
+        run["kafka"].as_str().map(|it| format!(", {}, Apache Kafka {it}", text(&run["java"]))).unwrap_or_default();
+    let [dropped, failed] = ["dropped_rounds", "failures"].map(|key| run[key].as_array().map_or(0, Vec::len));
+    format!(
+        "{number}. `{command}` at commit `{commit}`, {date}: {machine}{kafka}. Dropped rounds: {dropped}. Failed workloads: {failed}."
+    )
 }
 
 fn text(value: &Value) -> String {
@@ -355,7 +371,7 @@ mod tests {
 
         let cold = page([8.0, 7.0, 6.0, 5.0], cell(1.0));
         assert!(cold.contains("| 2.00 | 4.00 | not warm |"));
-        assert!(cold.contains("| W40 | x | 8.00, 7.00, 6.00, 5.00 | not warm | 1 |"));
+        assert!(cold.contains("| W40 | x | 8.00, 7.00, 6.00, 5.00 | not warm |\n"));
     }
 
     #[test]
@@ -382,6 +398,13 @@ mod tests {
             results.add(&json!({ "conditions": {}, "results": rows })).unwrap();
             assert_eq!(results.runs.len(), runs);
         }
+    }
+
+    #[test]
+    fn the_page_counts_dropped_rounds_and_failures() {
+        let mut results = Results::default();
+        results.add(&json!({ "conditions": {}, "results": [], "dropped_rounds": [0, 3], "failures": ["W1"] })).unwrap();
+        assert!(results.markdown().contains("Dropped rounds: 2. Failed workloads: 1."));
     }
 
     #[test]

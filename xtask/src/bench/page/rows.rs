@@ -35,7 +35,7 @@ pub(super) const CHARTS: [Chart; 2] = [
         file: "overview",
         title: "Milena beside Apache Kafka (less is better)",
         rows: &[
-            row("W41", CORE, "CPU, 3 nodes, 500 records/s"),
+            row("W41/low", CORE, "CPU, 3 nodes on one core, 100 records/s"),
             row("W1", GIGABYTE, "CPU to receive large batches"),
             row("W6", GIGABYTE, "CPU to send from the page cache"),
             row("W43", GIGABYTE, "CPU to send from the device"),
@@ -70,8 +70,6 @@ pub(super) const TABLE: &[Row] = &[
     row("W46", RATE, "records with a p99 below 20 ms"),
     row("W41", CORE, "one partition, 500 records/s"),
     row("W41", P50, ""),
-    // Some runs have only this sum of the next two figures.
-    row("W41", ("wake-ups", "per record"), ""),
     row("W41", ("voluntary switches", "per record"), ""),
     row("W41", ("preemptions", "per record"), ""),
     row("W41", ("system calls", "per record"), ""),
