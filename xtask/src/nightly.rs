@@ -70,7 +70,7 @@ pub(crate) fn run() -> Outcome<bool> {
         gate.section("the rest of Apache Kafka's own tests");
         gate.join(kafka_tests, |_, _| true);
         gate.section("the rest of the build of the release, the documentation and the other builds");
-        // Its link uses one core, so the other builds go on beside it.
+        // The link for amd64 uses only one core, so the other builds continue beside it.
         let amd64 = Architecture::Amd64.broker("dist", None);
         gate.join(builds, |_, _| true);
         let binaries = [amd64?, Architecture::Arm64.broker("dist", None)?];

@@ -18,7 +18,7 @@ const MAPPED_COUNTERS: &str = "-Cllvm-args=-runtime-counter-relocation";
 /// A mapped file has no room for the values that LLVM would record beside the counters.
 const COUNTERS_ONLY: &str = "-Cllvm-args=-disable-vp";
 
-/// Builds the `dist` broker of this machine's architecture. It trains again only if the code or the commit has changed.
+/// Builds the `dist` broker for this machine. The training is repeated only if cargo has rebuilt the broker with counters.
 pub(crate) fn build(architecture: Architecture) -> Outcome {
     run(&mut instrumented_build(architecture)?)?;
     let counts = format!("-Cprofile-use={}", train(architecture)?.display());
@@ -28,8 +28,8 @@ pub(crate) fn build(architecture: Architecture) -> Outcome {
 /// The command that builds the broker with counters.
 pub(crate) fn instrumented_build(architecture: Architecture) -> Outcome<Command> {
     let mut build = architecture.broker_build("dist", &["-Cprofile-generate", MAPPED_COUNTERS, COUNTERS_ONLY])?;
-    // The crates have their counters before the link, so it need not optimise for minutes.
-    // The counts of `main.rs` then do not fit the second build, which warns of that.
+    // This skips minutes of link-time optimisation. The libraries already have their counters.
+    // It also leaves `main.rs` unoptimised, so the second build ignores that file's counts with a warning.
     build.args(["--", "-Copt-level=0"]);
     Ok(build)
 }
