@@ -91,7 +91,8 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>) {
         let voters = node.members().0.voters;
         let others = voters.iter().filter(|voter| voter.id != peers.me.id);
         let answers = join_all(others.map(|voter| ask(peers, *voter))).await;
-        let term = node.quorum(0).leader_epoch;
+        // Not the term of the vote: a replaced disk may raise that alone, and the leader never hears of it.
+        let term = node.log.last_term();
         if (was_voter || node.has_vote()) && answers.iter().flatten().any(|it| is_replaced(peers.me, term, it.as_ref()))
         {
             tracing::warn!(
@@ -119,8 +120,9 @@ async fn ask(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, 
 }
 
 /// Whether a leader that is not behind `term` has another disk as the voter with this node's `node.id`.
-fn is_replaced(me: NodeId, term: i32, of_leader: Option<&QuorumStatus>) -> bool {
-    let Some(quorum) = of_leader.filter(|quorum| quorum.leader_epoch >= term) else { return false };
+fn is_replaced(me: NodeId, term: u64, of_leader: Option<&QuorumStatus>) -> bool {
+    let is_recent = |quorum: &&QuorumStatus| u64::try_from(quorum.leader_epoch).is_ok_and(|epoch| epoch >= term);
+    let Some(quorum) = of_leader.filter(is_recent) else { return false };
     let mut namesakes = quorum.voters.iter().map(|voter| voter.node).filter(|voter| voter.id == me.id).peekable();
     namesakes.peek().is_some() && namesakes.all(|voter| voter != me && !voter.directory_id.is_nil())
 }

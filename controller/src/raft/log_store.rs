@@ -66,6 +66,11 @@ impl RaftLog {
         self.view().last().map(|id| id.index)
     }
 
+    /// The term of the last entry, purged ones included. It is 0 for an empty log.
+    pub(crate) fn last_term(&self) -> u64 {
+        self.view().last().map_or(0, |id| id.term)
+    }
+
     /// The size of the entries in `range` together.
     pub(crate) fn bytes(&self, range: Range<u64>) -> u64 {
         within(&self.view().entries, &range).map(|entry| entry.payload.len() as u64).sum()

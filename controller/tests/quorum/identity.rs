@@ -117,3 +117,38 @@ async fn a_success_waits_for_the_broker_beside_the_active_controller() {
     assert!(seen_at_once >= 4, "{seen_at_once} of 12");
     slow.abort();
 }
+
+/// Appends the frame of a candidate's vote for itself to the first segment of its metadata log.
+fn vote_for_itself(disk: &SimDisk, node: NodeId, term: u64) {
+    let path = Path::new("/data").join(METADATA_DIRECTORY).join(format!("{:020}.frames", 0));
+    let segment = disk.bytes(&path).unwrap();
+    let position = (segment.len() as u64).to_be_bytes();
+    let body = [&term.to_be_bytes()[..], &node.id.to_be_bytes(), node.directory_id.as_bytes(), &[0]].concat();
+    let header = [&[0xD7, 2][..], &(body.len() as u32).to_be_bytes(), &position].concat();
+    let checksum = crc32c::crc32c(&[&0_u64.to_be_bytes()[..], &position, &header, &body].concat());
+    disk.set_bytes(&path, &[&segment[..], &header, &checksum.to_be_bytes(), &body].concat());
+}
+
+/// A voter raises its term without a pre-vote if the leader's port refuses it.
+#[tokio::test]
+async fn a_replaced_disk_gives_up_although_its_term_is_above_the_leaders() {
+    const TERM: i32 = 1000;
+    let nodes = Nodes::new(3);
+    let (first, _second) = futures_util::future::join(nodes.start(1), nodes.start(2)).await;
+    broker(&first, ELSEWHERE).await;
+    for (replacements, disk) in [(0, &nodes.disks[2]), (1, &empty_disk())] {
+        let mut config = nodes.config(3);
+        config.directory_id = directory(3, replacements);
+        let third = start_on(disk, 3, config).await;
+        wait_for_voter(&third, 3, directory(3, replacements)).await;
+        wait_for(|| third.has_settled_voters()).await;
+        end(third).await;
+    }
+
+    vote_for_itself(&nodes.disks[2], NodeId { id: 3, directory_id: directory(3, 0) }, TERM as u64);
+    let returned = nodes.start(3).await;
+    wait_for(|| returned.quorum().leader_epoch >= TERM).await;
+    timeout(ENOUGH, returned.outdated()).await.expect("it gives up");
+    assert!(first.quorum().leader_epoch < TERM);
+    create_topic(&first, "undisturbed").await;
+}
