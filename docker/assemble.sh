@@ -32,7 +32,14 @@ done
 for name in $("${emulator[@]}" usr/bin/busybox --list); do
     [ -e "usr/bin/$name" ] || ln -s busybox "usr/bin/$name"
 done
-(image=$PWD && cd "$debian/" && cp -rL --parents usr/share/doc/*/copyright usr/share/common-licenses "$image")
+
+# The licences of the packages that these files come from. Debian lists some files with /usr, and some without.
+lists=("$debian"/var/lib/dpkg/info/*.list)
+mapfile -t copyrights < <(
+    { find usr -type f -printf '/%P\n/usr/%P\n'; printf '%s\n' /bin/nc.openbsd /etc/os-release /usr/share/ca-certificates; } |
+        grep -lxF -f - "${lists[@]}" | sed -E 's|.*/([^:]*).*\.list|usr/share/doc/\1/copyright|'
+)
+(image=$PWD && cd "$debian/" && cp -rL --parents "${copyrights[@]:?}" usr/share/common-licenses "$image")
 [ ! -d "$here"/licenses ] || install -D -m 644 -t usr/share/doc/milena/licenses "$here"/licenses/*
 
 # The folders of the five images. Testcontainers writes scripts into some, and edits those of Confluent.

@@ -26,6 +26,13 @@ pub(crate) fn is_small() -> Outcome {
     if image <= IMAGE_BYTES_MAX { Ok(()) } else { Err("that is too large".into()) }
 }
 
+/// Debian lists the files of these packages in different ways. The image has no file of `dpkg`.
+pub(crate) fn has_the_licences_of_its_packages() -> Outcome {
+    let packages = "base-files,bash,busybox,ca-certificates,libc-bin,libc6,libgcc-s1,libgmp10,netcat-openbsd";
+    let check = format!("ls {{{packages}}}/copyright && test ! -e dpkg");
+    run(&format!("docker run --rm -w /usr/share/doc milena bash -c '{check}'")).map(drop)
+}
+
 pub(crate) fn keeps_its_data_on_a_volume() -> Outcome {
     let start = "docker run -d --name kafka --read-only --cap-drop ALL --health-interval 0.5s -p 9092:9092 \
                  -v kept:/var/lib/kafka/data milena";

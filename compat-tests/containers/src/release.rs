@@ -23,12 +23,12 @@ for codec in none gzip snappy lz4 zstd; do
 done
 kcat -m 60 -b localhost -C -t both -o beginning -e -X check.crcs=true | cmp - sent"#;
 
-/// Compares the image `released` with the one of `docker build`. Their Debians differ in the packages that they do not use.
+/// Compares the image `released` with the one of `docker build`. Only the release has the licences of the crates.
 const SAME_AS_DOCKER_BUILD: &str = r#"
 for image in built released; do
     docker image inspect -f '{{with .Config}}{{.User}} {{.Env}} {{.Entrypoint}} {{.Cmd}} {{.WorkingDir}} {{.ExposedPorts}}
         {{.Volumes}} {{json .Healthcheck}} {{.StopSignal}} {{.Labels}}{{end}}' $image >$image.txt
-    docker export "$(docker create $image)" | tar -tv --numeric-owner | grep -v ' usr/share/doc/' |
+    docker export "$(docker create $image)" | tar -tv --numeric-owner | grep -v ' usr/share/doc/milena/' |
         awk '{ $3 = $4 = $5 = ""; print }' | sort >>$image.txt
 done
 diff built.txt released.txt"#;

@@ -28,16 +28,18 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
 /// The packages that `docker/assemble.sh` needs and that every Debian has.
 const BASE_PACKAGES: &str = "base-files bash coreutils grep hostname libc-bin libgcc-s1 sed";
 
-/// Unpacks the packages into `root`. Their installation scripts cannot run, so this writes the two files that the image needs of
+/// Unpacks the packages into `root`. Their installation scripts cannot run, so this writes the files that the image needs of
 /// them. `libraries` has nothing else, because an emulator prefers every file there to that of the machine.
 const UNPACK: &str = r#"
 mkdir -p libraries root/{usr/{bin,lib,lib64,sbin},etc/ssl/certs,var/lib/dpkg/info}
 ln -s ../root/lib libraries
 cd root
 ln -s usr/* .
-for package in ../archives/*.deb; do dpkg-deb --fsys-tarfile "$package" | tar -x --keep-directory-symlink; done
+for package in ../archives/*.deb; do
+    list=var/lib/dpkg/info/$(dpkg-deb --field "$package" Package).list
+    dpkg-deb --fsys-tarfile "$package" | tar -xv --keep-directory-symlink | sed 's|^\.||; s|/$||' >"$list"
+done
 find . -lname '/*' | while read -r link; do ln -sfn "$PWD$(readlink "$link")" "$link"; done
-dpkg-deb --fsys-tarfile ../archives/coreutils_*.deb | tar -t | cut -c2- >var/lib/dpkg/info/coreutils.list
 sed -s '$a\' usr/share/ca-certificates/mozilla/*.crt >etc/ssl/certs/ca-certificates.crt"#;
 
 impl Tools {
@@ -92,7 +94,7 @@ impl Tools {
     fn unpack_debian(&self, architecture: Architecture) -> Outcome {
         let (dir, name) = (self.debian(architecture), architecture.name());
         let packages = format!("{BASE_PACKAGES} {}", dockerfile::packages()?);
-        install_once(&dir, &packages, || {
+        install_once(&dir, &format!("{packages} with their lists of files"), || {
             fs::create_dir_all(dir.join("lists/partial"))?;
             fs::create_dir_all(dir.join("archives/partial"))?;
             let apt = |action: &str| {
