@@ -446,7 +446,8 @@ impl Parts {
                 }
             };
             // While it asks to be taken in, it says so itself.
-            tokio::join!(Box::pin(settling), leaderless::complain(&node, &peers), leaderless::search(&node, &peers));
+            let complaining = Box::pin(leaderless::complain(&node, &peers, &pool));
+            tokio::join!(Box::pin(settling), complaining, leaderless::search(&node, &peers));
         };
         tokio::select! {
             () = writer.run() => {}

@@ -447,3 +447,24 @@ async fn a_voter_whose_log_was_set_aside_gives_no_vote_before_it_has_the_log() {
     let _first = nodes[0].start().await;
     assert!(decide(&controllers[0]).await > committed);
 }
+
+/// Its log still names it as a voter, and the leader has forgotten it for the other disk.
+#[tokio::test]
+async fn a_removed_voter_joins_again_after_another_disk_has_observed() {
+    let mut nodes = Node::named(3);
+    let mut controllers = running(&mut nodes).await;
+    stop(controllers.remove(2)).await;
+    decide(&controllers[0]).await;
+    nodes[2].remove(&controllers[0]).await.unwrap();
+    let (port, bootstrap) = (nodes[2].port, nodes[2].bootstrap.clone());
+    let other_disk = Node { id: 3, directory: 999, port, bootstrap, ..Node::new(1).remove(0) };
+    let observer = other_disk.start().await;
+    let is_forgotten = async || observer.quorum().observers.iter().map(|it| it.node).eq([other_disk.key()]);
+    wait_for("only the other disk observes", is_forgotten).await;
+    stop(observer).await;
+
+    nodes[2].joins_by_itself = true;
+    let returned = nodes[2].start().await;
+    wait_for("3 votes again", async || members(&controllers[0]).await == (vec![1, 2, 3], vec![])).await;
+    decide(&returned).await;
+}

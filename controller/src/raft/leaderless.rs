@@ -1,20 +1,23 @@
 //! A quorum without a leader: this node says whom it waits for, and looks for controllers that have moved.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
 };
+use uuid::Uuid;
 
 use crate::{
+    joining::admission,
     membership::quorum::QuorumStatus,
     node::NodeId,
     peers::{
         self, Peers,
         link::Link,
-        message::{Answer, Request},
+        message::{Answer, Request, Role},
+        pool::Pool,
     },
     raft::RaftNode,
 };
@@ -77,8 +80,8 @@ pub(crate) async fn search(node: &RaftNode, peers: &Arc<Peers>) {
     }
 }
 
-/// Runs until it is dropped.
-pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>) {
+/// Finds out why this node hears no leader, and says so. Runs until it is dropped.
+pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
     // The last entries that a replaced disk receives may be those that replace it.
     let mut was_voter = false;
     loop {
@@ -89,20 +92,31 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>) {
             continue;
         }
         let voters = node.members().0.voters;
-        let others = voters.iter().filter(|voter| voter.id != peers.me.id);
-        let answers = join_all(others.map(|voter| ask(peers, *voter))).await;
+        // Also by id alone: the leader may have a disk, or be a controller, that this node's log does not know.
+        let by_id = peers.others().map(|id| NodeId { id, directory_id: Uuid::nil() });
+        let others: BTreeSet<NodeId> = voters.iter().copied().chain(by_id).filter(|it| it.id != peers.me.id).collect();
+        let answers = join_all(others.iter().map(|other| ask(peers, *other))).await;
+
         // Not the term of the vote: a replaced disk may raise that alone, and the leader never hears of it.
-        let term = node.log.last_term();
-        if (was_voter || node.has_vote()) && answers.iter().flatten().any(|it| is_replaced(peers.me, term, it.as_ref()))
-        {
-            tracing::warn!(
-                "Another disk has taken this node's place in the metadata quorum, perhaps while this one was not mounted"
-            );
-            peers.starts.give_up();
-            return std::future::pending().await;
+        match place(peers.me, node.log.last_term(), answers.iter().flatten().flatten()) {
+            Some(Place::Taken) if was_voter || node.has_vote() => {
+                tracing::warn!(
+                    "Another disk has taken this node's place in the metadata quorum, perhaps while this one was not mounted"
+                );
+                peers.starts.give_up();
+                return std::future::pending().await;
+            }
+            // The leader forgets a removed voter when another disk joins with its `node.id`.
+            Some(Place::Removed) if node.has_vote() => {
+                let role = if peers.is_static() { Role::Voter } else { Role::Observer };
+                admission::join(peers, pool, node.member(), role).await;
+                continue;
+            }
+            _ => {}
         }
 
-        let silent: Vec<String> = answers.into_iter().filter_map(Result::err).collect();
+        let of_voters = others.iter().zip(answers).filter(|(other, _)| voters.contains(other));
+        let silent: Vec<String> = of_voters.filter_map(|(_, answer)| answer.err()).collect();
         tracing::warn!("{}", complaint(voters.len(), &silent));
         sleep(SAY_AGAIN.saturating_sub(PATIENCE)).await;
     }
@@ -119,12 +133,28 @@ async fn ask(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, 
     })
 }
 
-/// Whether a leader that is not behind `term` has another disk as the voter with this node's `node.id`.
-fn is_replaced(me: NodeId, term: u64, of_leader: Option<&QuorumStatus>) -> bool {
-    let is_recent = |quorum: &&QuorumStatus| u64::try_from(quorum.leader_epoch).is_ok_and(|epoch| epoch >= term);
-    let Some(quorum) = of_leader.filter(is_recent) else { return false };
+/// What has become of a disk's place among the voters.
+#[derive(Debug, PartialEq, Eq)]
+enum Place {
+    Kept,
+    /// Another disk votes with its `node.id`.
+    Taken,
+    /// No voter has its `node.id`.
+    Removed,
+}
+
+/// The place of `me` in the quorum of the newest leader. `None` if all leaders are behind `term`.
+fn place<'a>(me: NodeId, term: u64, of_leaders: impl Iterator<Item = &'a QuorumStatus>) -> Option<Place> {
+    let newest = of_leaders.max_by_key(|quorum| quorum.leader_epoch);
+    let quorum = newest.filter(|quorum| u64::try_from(quorum.leader_epoch).is_ok_and(|epoch| epoch >= term))?;
     let mut namesakes = quorum.voters.iter().map(|voter| voter.node).filter(|voter| voter.id == me.id).peekable();
-    namesakes.peek().is_some() && namesakes.all(|voter| voter != me && !voter.directory_id.is_nil())
+    Some(if namesakes.peek().is_none() {
+        Place::Removed
+    } else if namesakes.any(|voter| voter == me || voter.directory_id.is_nil()) {
+        Place::Kept
+    } else {
+        Place::Taken
+    })
 }
 
 fn complaint(voters: usize, silent: &[String]) -> String {
@@ -138,6 +168,34 @@ fn complaint(voters: usize, silent: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{endpoints::Endpoints, membership::quorum::QuorumReplica};
+
+    #[test]
+    fn the_newest_leader_decides_about_a_place_unless_it_is_behind() {
+        let disk = |directory| NodeId { id: 2, directory_id: Uuid::from_u128(directory) };
+        let voter = |directory: &u128| QuorumReplica {
+            node: disk(*directory),
+            endpoints: Endpoints::default(),
+            log_end_offset: 0,
+            last_fetch_timestamp: 0,
+            last_caught_up_timestamp: 0,
+        };
+        let quorum = |leader_epoch, directories: &[u128]| QuorumStatus {
+            leader: None,
+            leader_epoch,
+            high_watermark: 0,
+            voters: directories.iter().map(voter).collect(),
+            observers: Vec::new(),
+        };
+        let place = |quorums: &[QuorumStatus]| place(disk(7), 5, quorums.iter());
+
+        assert_eq!(place(&[quorum(4, &[8])]), None);
+        assert_eq!(place(&[quorum(5, &[8])]), Some(Place::Taken));
+        assert_eq!(place(&[quorum(5, &[])]), Some(Place::Removed));
+        assert_eq!(place(&[quorum(5, &[0])]), Some(Place::Kept), "a founder has no directory");
+        assert_eq!(place(&[quorum(5, &[7, 8])]), Some(Place::Kept), "the change is under way");
+        assert_eq!(place(&[quorum(6, &[7]), quorum(5, &[8])]), Some(Place::Kept));
+    }
 
     #[test]
     fn a_complaint_names_a_majority_and_the_missing() {

@@ -118,6 +118,16 @@ async fn a_success_waits_for_the_broker_beside_the_active_controller() {
     slow.abort();
 }
 
+/// Starts a node on an empty disk, and waits until it is a voter.
+async fn start_new_voter(nodes: &Nodes, disk: &SimDisk, id: i32, replacements: u128) -> Controller {
+    let mut config = nodes.config(id);
+    config.directory_id = directory(id, replacements);
+    let voter = start_on(disk, id, config).await;
+    wait_for_voter(&voter, id, directory(id, replacements)).await;
+    wait_for(|| voter.has_settled_voters()).await;
+    voter
+}
+
 /// Appends the frame of a candidate's vote for itself to the first segment of its metadata log.
 fn vote_for_itself(disk: &SimDisk, node: NodeId, term: u64) {
     let path = Path::new("/data").join(METADATA_DIRECTORY).join(format!("{:020}.frames", 0));
@@ -136,14 +146,8 @@ async fn a_replaced_disk_gives_up_although_its_term_is_above_the_leaders() {
     let nodes = Nodes::new(3);
     let (first, _second) = futures_util::future::join(nodes.start(1), nodes.start(2)).await;
     broker(&first, ELSEWHERE).await;
-    for (replacements, disk) in [(0, &nodes.disks[2]), (1, &empty_disk())] {
-        let mut config = nodes.config(3);
-        config.directory_id = directory(3, replacements);
-        let third = start_on(disk, 3, config).await;
-        wait_for_voter(&third, 3, directory(3, replacements)).await;
-        wait_for(|| third.has_settled_voters()).await;
-        end(third).await;
-    }
+    end(start_new_voter(&nodes, &nodes.disks[2], 3, 0).await).await;
+    end(start_new_voter(&nodes, &empty_disk(), 3, 1).await).await;
 
     vote_for_itself(&nodes.disks[2], NodeId { id: 3, directory_id: directory(3, 0) }, TERM as u64);
     let returned = nodes.start(3).await;
@@ -151,4 +155,23 @@ async fn a_replaced_disk_gives_up_although_its_term_is_above_the_leaders() {
     timeout(ENOUGH, returned.outdated()).await.expect("it gives up");
     assert!(first.quorum().leader_epoch < TERM);
     create_topic(&first, "undisturbed").await;
+}
+
+#[tokio::test]
+async fn a_replaced_disk_gives_up_although_it_knows_none_of_the_other_disks() {
+    let nodes = Nodes::new(3);
+    let mut others = futures_util::future::join_all([nodes.start(1), nodes.start(2)]).await;
+    broker(&others[0], ELSEWHERE).await;
+    // A founder has no directory in its id, so any disk passes for it. The first round ends that.
+    for (replacements, disk) in [(0, &nodes.disks[2]), (1, &empty_disk())] {
+        let third = start_new_voter(&nodes, disk, 3, replacements).await;
+        for id in [1, 2] {
+            end(others.remove(0)).await;
+            others.push(start_new_voter(&nodes, &empty_disk(), id, replacements + 1).await);
+        }
+        end(third).await;
+    }
+
+    let returned = nodes.start(3).await;
+    timeout(ENOUGH, returned.outdated()).await.expect("it gives up");
 }
