@@ -44,7 +44,7 @@ pub(super) fn uploads(growth: &mut Growth<'_>) -> Outcome {
     let figures = [("broker CPU", "s/GB"), ("added memory", "MB anonymous")];
     rounds(growth, ("W60", 0), (MEGABYTES, SEGMENT_MEGABYTES), figures, |growth, broker, megabytes| {
         restart(growth, broker, "")?;
-        let peak = until_tiered(broker)?;
+        let peak = until_local(broker, 1)?;
         let cpu = measure::cpu_of(broker.pid())?.as_secs_f64();
 
         restart(growth, broker, "")?;
@@ -58,8 +58,15 @@ pub(super) fn latency(growth: &mut Growth<'_>) -> Outcome {
     rounds(growth, ("W61", 0), (MEGABYTES, SEGMENT_MEGABYTES), figures, |growth, broker, megabytes| {
         let (alone, segments) = (light_p99_us(growth.runs, broker)?, local_segments(broker)?);
         restart(growth, broker, &format!("remote.log.manager.copy.max.bytes.per.second={}\n", megabytes * 100_000))?;
+        // The first segment can take longer than the whole reading.
+        until_local(broker, segments - 1)?;
+
+        let segments = local_segments(broker)?;
         let (started, beside) = (Instant::now(), light_p99_us(growth.runs, broker)?);
         let uploaded = segments.saturating_sub(local_segments(broker)?) as u64 * SEGMENT_MEGABYTES;
+        if uploaded == 0 && !growth.runs.quick {
+            return Err("the broker uploaded no segment beside the producer".into());
+        }
         Ok([alone, beside, uploaded as f64 / started.elapsed().as_secs_f64()])
     })
 }
@@ -69,7 +76,7 @@ pub(super) fn reads(growth: &mut Growth<'_>) -> Outcome {
     let figures = [("first record", "ms"), ("throughput", "MB/s")];
     rounds(growth, ("W62", 100), (MEGABYTES, SEGMENT_MEGABYTES), figures, |growth, broker, megabytes| {
         restart(growth, broker, "")?;
-        until_tiered(broker)?;
+        until_local(broker, 1)?;
 
         restart(growth, broker, "")?;
         let started = Instant::now();
@@ -93,7 +100,7 @@ pub(super) fn starts(growth: &mut Growth<'_>) -> Outcome {
     for (id, megabytes) in [("W63/10", 20), ("W63/100", 200)] {
         rounds(growth, (id, 0), (megabytes, 2), figures, |growth, broker, _| {
             restart(growth, broker, "")?;
-            until_tiered(broker)?;
+            until_local(broker, 1)?;
 
             // This start removes the files of the uploaded segments.
             restart(growth, broker, "")?;
@@ -162,10 +169,10 @@ fn restart(growth: &Growth<'_>, broker: &mut Broker, properties: &str) -> Outcom
     Ok(started.elapsed())
 }
 
-/// Waits until only the active segment is local. Returns the most anonymous megabytes meanwhile.
-fn until_tiered(broker: &Broker) -> Outcome<f64> {
+/// Waits until only so many segments are local. Returns the most anonymous megabytes meanwhile.
+fn until_local(broker: &Broker, segments: usize) -> Outcome<f64> {
     let (give_up, mut peak) = (Instant::now() + PATIENCE, 0.0_f64);
-    while local_segments(broker)? > 1 {
+    while local_segments(broker)? > segments {
         if Instant::now() > give_up {
             return Err("the segments are not uploaded".into());
         }
