@@ -1,17 +1,19 @@
 //! No node removes the last copy of a record that was acknowledged with `acks=all`.
 //!
 //! Only a power cut or the operator may take it. This holds beyond `min.insync.replicas`: a record that one disk has kept
-//! through the loss of all power stays.
+//! through the loss of all power stays. It may lie aside only if a fault has left it after a gap in every log that has it.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::record_batch::{BatchHeader, BatchView, batches};
+use milena_storage::aside;
 use milena_storage::disk::{Disk, SimDisk};
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
-use crate::files::segments;
+use crate::files::{log_dirs, segments};
 use crate::history::Batch;
 use crate::produce::{PARTITIONS, TOPIC};
 use crate::{tiering, transactions};
@@ -41,8 +43,9 @@ pub(crate) fn check(cluster: &Cluster) {
 pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
     check(cluster);
     damage();
-    let missing = missing(cluster);
+    let (missing, after_gaps) = (missing(cluster), only_after_gaps(cluster));
     let mut history = cluster.history.lock();
+    history.after_gaps.extend(after_gaps);
     history.batches.retain(|batch| !missing.contains(batch));
     history.damages += 1;
 }
@@ -61,21 +64,64 @@ fn missing(cluster: &Cluster) -> Vec<Batch> {
             missing.retain(|batch| stored.binary_search(batch).is_err());
         }
     }
+    missing.retain(|batch| !lies_aside_after_a_gap(cluster, batch));
     missing
+}
+
+/// The batches that follow a gap in every log that has them. A start after a crash ends a log at its first gap.
+fn only_after_gaps(cluster: &Cluster) -> Vec<Batch> {
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    for machine in &cluster.machines {
+        let disk = machine.disk();
+        for partition in 0..PARTITIONS {
+            let mut end = segments(&disk, TOPIC, partition).iter().map(|(base, _)| *base).min().unwrap_or_default();
+            for header in headers(&disk, TOPIC, partition) {
+                if header.base_offset > end {
+                    after.push(batch(partition, &header));
+                } else {
+                    before.push(batch(partition, &header));
+                    end = end.max(header.last_offset() + 1);
+                }
+            }
+        }
+    }
+    after.retain(|batch| !before.contains(batch));
+    after
+}
+
+/// Whether a fault has left this batch after a gap in every log, and a node has set it aside intact.
+pub(crate) fn lies_aside_after_a_gap(cluster: &Cluster, wanted: &Batch) -> bool {
+    if !cluster.history.lock().after_gaps.contains(wanted) {
+        return false;
+    }
+    cluster.machines.iter().any(|machine| {
+        let disk = machine.disk();
+        let lists = log_dirs(&cluster.world).iter().flat_map(|dir| aside::list(&disk, Path::new(dir)));
+        let files = lists.flatten().flat_map(|aside| aside.segments);
+        files.flat_map(|file| intact(&disk, &file)).any(|header| batch(wanted.partition, &header) == *wanted)
+    })
+}
+
+fn batch(partition: i32, header: &BatchHeader) -> Batch {
+    Batch { partition, offset: header.base_offset, crc: header.crc }
+}
+
+/// The headers of a file's batches, up to the first damage.
+fn intact(disk: &SimDisk, file: &Path) -> Vec<BatchHeader> {
+    let bytes = disk.read(file).unwrap_or_default();
+    batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid)).map(|batch| *batch.header()).collect()
 }
 
 /// The batches of a replica, in order.
 pub(crate) fn log(disk: &SimDisk, topic: &str, partition: i32) -> Vec<Batch> {
-    headers(disk, topic, partition).iter().map(|it| Batch { partition, offset: it.base_offset, crc: it.crc }).collect()
+    headers(disk, topic, partition).iter().map(|header| batch(partition, header)).collect()
 }
 
 /// The same as headers; of each segment those up to the first damage. Each must fit into its segment, or no index can name it.
 pub(crate) fn headers(disk: &SimDisk, topic: &str, partition: i32) -> Vec<BatchHeader> {
     let mut found = Vec::new();
     for (base_offset, path) in segments(disk, topic, partition) {
-        let bytes = disk.read(&path).unwrap_or_default();
-        let whole = batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid));
-        for header in whole.map(|batch| *batch.header()) {
+        for header in intact(disk, &path) {
             let fits = i32::try_from(header.last_offset() - base_offset).is_ok();
             assert!(fits, "offset {} overflows the index of {}", header.last_offset(), path.display());
             found.push(header);
