@@ -27,6 +27,7 @@ public class Containers {
     }
 
     private static <C extends GenericContainer<?>> void use(String name, C container, Function<C, String> address) throws Exception {
+        container.withLogConsumer(line -> System.err.print(line.getUtf8String()));
         container.withStartupTimeout(PATIENCE).start();
         Map<String, Object> settings = Map.of(
             "bootstrap.servers", address.apply(container), "group.id", "test", "auto.offset.reset", "earliest", "fetch.max.wait.ms", 10);

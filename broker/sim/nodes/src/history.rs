@@ -25,7 +25,7 @@ pub(crate) struct History {
     read: BTreeMap<(i32, i64), Value>,
     /// Acknowledged with `acks=all`, and not taken by a fault since.
     pub(crate) batches: Vec<Batch>,
-    /// A fault has left these after a gap in every log that has them.
+    /// The batches that a fault has left after a gap in every log that has them.
     pub(crate) after_gaps: Vec<Batch>,
     /// How often a fault has taken something from a disk.
     pub(crate) damages: usize,
