@@ -163,9 +163,31 @@ fn a_stray_log_of_a_new_replica_blocks_no_election() {
 
     cluster.stop(1);
     cluster.reassign(&[2, 1]);
-    cluster.kill(2);
-    cluster.start(2);
+    cluster.stop(2);
+    // So the partition has no leader when broker 1 starts, and broker 2 returns as after a crash.
+    fs::remove_file(cluster.log_dir(2).join(".kafka_cleanshutdown")).unwrap();
+    cluster.start(1);
     cluster.until_leaderless();
-    cluster.launch(1);
+    cluster.launch(2);
     cluster.check_whole(&[1, 2], &["a"]);
+}
+
+/// The partition waited for the broker that was down, and the reassignment could not be cancelled.
+#[test]
+fn a_killed_leader_does_not_wait_for_a_replica_that_was_never_in_sync() {
+    let mut cluster = Cluster::start();
+    cluster.create_partitions(TOPIC, 1, &[1]);
+    cluster.produce("a");
+    cluster.stop(2);
+    cluster.reassign(&[1, 2]);
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.check_whole(&[1], &["a"]);
+
+    let plan = cluster.dir().join("plan.json");
+    fs::write(&plan, format!(r#"{{"partitions": [{{"topic": "{TOPIC}", "partition": 0, "replicas": [1, 2]}}]}}"#))
+        .unwrap();
+    cluster
+        .run(&format!("reassign-partitions --cancel --preserve-throttles --reassignment-json-file {}", plan.display()));
+    until("the move is given up", || (cluster.partition()?.replica_nodes == [BrokerId(1)]).then_some(()));
 }

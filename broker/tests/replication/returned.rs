@@ -17,6 +17,14 @@ fn swap(mount_point: &Path) {
     }
 }
 
+impl Cluster {
+    /// Does nothing if the partition has a leader.
+    fn give_missing_disks_up(&self) {
+        let command = format!("leader-election --election-type unclean --topic {TOPIC} --partition 0");
+        until("the partition has a leader", || (self.try_run(&command).code == Some(0)).then_some(()));
+    }
+}
+
 /// Kills three nodes while only the leader, node 1, has the last record. Also returns the log dir that holds this record.
 fn killed_with_an_unreplicated_record() -> (Cluster, PathBuf) {
     let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
@@ -53,6 +61,7 @@ fn check_returned_disk(planted_bug: Option<&'static str>) {
 
     swap(&disk);
     cluster.start_all();
+    cluster.give_missing_disks_up();
     cluster.until_in_sync(&[1, 2, 3]);
     let acknowledged = ["b", "c", "d"].map(|value| (cluster.produce(value), value));
     cluster.stop(2);
@@ -146,6 +155,7 @@ fn the_last_copies_on_a_disk_that_returns_lie_aside() {
 
     swap(&disk);
     cluster.start_all();
+    cluster.give_missing_disks_up();
     cluster.until_in_sync(&[1, 3]);
     cluster.stop(1);
     swap(&disk);
@@ -153,6 +163,37 @@ fn the_last_copies_on_a_disk_that_returns_lie_aside() {
     cluster.until_in_sync(&[1, 3]);
     assert!(aside(&disk).contains("the last copy"));
     cluster.until_printed(1, "lacks the offsets 1 to 1");
+}
+
+/// Broker 3 led, although unclean elections were off and it lacked acknowledged records.
+#[test]
+fn a_partition_waits_for_the_disks_of_its_last_in_sync_replicas() {
+    let ends: [fn(&mut Cluster, i32); 2] = [|cluster, id| _ = cluster.stop(id), |cluster, id| cluster.kill(id)];
+    for end in ends {
+        let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
+        let disks = [1, 2].map(|id| cluster.dir().join(format!("node-{id}-second")));
+        cluster.create_topic(&[1, 2, 3]);
+        cluster.produce("a");
+        cluster.stop(3);
+        cluster.until_in_sync(&[1, 2]);
+        let offset = cluster.produce("not on broker 3");
+        (1..=2).for_each(|id| end(&mut cluster, id));
+
+        for disk in &disks {
+            swap(disk);
+        }
+        cluster.start_all();
+        let warning = cluster.until_printed(1, "were in a log dir that this broker does not find");
+        assert!(warning.contains("t-0") && warning.contains("--election-type unclean"), "{warning}");
+        assert_eq!(cluster.partition().unwrap().leader_id, -1);
+
+        cluster.stop(1);
+        swap(&disks[0]);
+        cluster.start(1);
+        cluster.until_in_sync(&[1, 2, 3]);
+        cluster.produce("b");
+        assert_eq!(cluster.read_all().get(&offset).map(String::as_str), Some("not on broker 3"));
+    }
 }
 
 /// The whole node ended, also with its other log dir and its controller.

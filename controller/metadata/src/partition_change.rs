@@ -6,6 +6,7 @@
 //! With eligible leader replicas (KIP-966) the ISR may become empty. A replica that leaves it below `min.insync.replicas`
 //! stays eligible to lead unless it crashes. It leads only while the ISR is empty: it may lack records that the leader has
 //! acknowledged since. If no replica is eligible either, the [`Fallback`] names the leader, and that election counts as unclean.
+//! For that election, [`PartitionRegistration::last_known_elr`] remembers more replicas than in Kafka.
 
 use uuid::Uuid;
 
@@ -56,6 +57,8 @@ pub struct PartitionChange<'a> {
     pub target_leader_recovery_state: i8,
     /// A replica that may have lost records: it is neither eligible nor the last member of the ISR any longer.
     pub unclean_shutdown_replica: Option<i32>,
+    /// A replica that has reported a loss. If the partition has a leader, it copies the log again, and is not remembered.
+    pub replica_with_loss: Option<i32>,
     /// The choices by the replicas' logs.
     pub fallback: Fallback,
     /// Where replicas are wanted, and which of them a reassignment adds and removes.
@@ -100,6 +103,7 @@ impl<'a> PartitionChange<'a> {
             target_isr: partition.isr.clone(),
             target_leader_recovery_state: partition.leader_recovery_state,
             unclean_shutdown_replica: None,
+            replica_with_loss: None,
             fallback: Fallback::default(),
             target: Reassignment::of(partition),
         }
@@ -151,19 +155,29 @@ impl<'a> PartitionChange<'a> {
         if !unclean && (!target_isr.is_empty() || self.empties_isr()) && target_isr != partition.isr {
             record.isr = Some(target_isr);
         }
-        self.set_last_known_leader(&mut record);
         self.target.set_changes(partition, &mut record);
         if self.target_leader_recovery_state != partition.leader_recovery_state {
             record.leader_recovery_state = self.target_leader_recovery_state;
         }
-        (record != PartitionChangeRecord::new(self.topic_id, self.partition_id)).then_some(record)
+
+        // An earlier release may have left an outdated list. Correcting it alone would make a failed election look successful.
+        let unchanged = PartitionChangeRecord::new(self.topic_id, self.partition_id);
+        if record != unchanged || self.replica_with_loss.is_some() {
+            let last_known = self.last_known(&partition.merge(&record), unclean);
+            record.last_known_elr = (last_known != partition.last_known_elr).then_some(last_known);
+        }
+        (record != unchanged).then_some(record)
+    }
+
+    /// Whether replicas that leave an ISR of this size stay eligible: the high watermark does not move.
+    fn keeps_eligible(&self, isr: &[i32]) -> bool {
+        self.elr_enabled && isr.len() < self.min_isr.min(self.target.replicas.len())
     }
 
     /// Who is eligible after the change: nobody while enough replicas are in sync, else everybody who was eligible or in
     /// sync before, is not in sync now and did not stop uncleanly.
     fn target_elr(&self) -> Vec<i32> {
-        let enough = self.min_isr.min(self.target.replicas.len());
-        if !self.elr_enabled || self.target_isr.len() >= enough {
+        if !self.keeps_eligible(&self.target_isr) {
             return Vec::new();
         }
         let mut elr = self.partition.elr.clone();
@@ -219,17 +233,24 @@ impl<'a> PartitionChange<'a> {
         places.map(|(replica, directory)| if *replica == leader { UNASSIGNED_DIRECTORY } else { *directory }).collect()
     }
 
-    /// Remembers the leader of a partition that becomes leaderless, in the field of the last known eligible replicas.
-    fn set_last_known_leader(&self, record: &mut PartitionChangeRecord) {
-        let is_known = !self.partition.last_known_elr.is_empty();
-        match record.leader {
-            0.. if is_known => record.last_known_elr = Some(Vec::new()),
-            NO_LEADER if self.elr_enabled && !is_known => record.last_known_elr = Some(vec![self.partition.leader]),
-            // Until now the ISR has remembered it.
-            _ if !self.elr_enabled && record.isr.as_ref().is_some_and(Vec::is_empty) => {
-                record.last_known_elr = Some(self.partition.isr.clone());
-            }
-            _ => {}
-        }
+    /// The value of [`PartitionRegistration::last_known_elr`] for the state `after` this change.
+    fn last_known(&self, after: &PartitionRegistration, is_unclean: bool) -> Vec<i32> {
+        let before = self.partition;
+        let leader = [after, before].into_iter().find(|state| state.has_leader()).map(|state| state.leader);
+        // Without eligible leader replicas, the ISR keeps its last member for as long as it can.
+        let last_in_sync = before.isr.first().copied().filter(|_| !self.elr_enabled);
+        let Some(first) = leader.or(last_in_sync).or(before.last_known_leader()) else { return Vec::new() };
+
+        let has_all_committed = self.keeps_eligible(&after.isr) && !is_unclean;
+        let forgotten = self.replica_with_loss.filter(|_| after.has_leader());
+        let mut others = after.replicas.clone();
+        others.retain(|id| {
+            let is_named = *id == first || after.isr.contains(id) || after.elr.contains(id);
+            let is_worth_remembering = has_all_committed || after.adding_replicas.contains(id);
+            before.counts_on(*id) && is_worth_remembering && !is_named && forgotten != Some(*id)
+        });
+
+        let is_first_known = after.has_leader() || (!self.elr_enabled && !after.isr.is_empty());
+        if others.is_empty() && is_first_known { Vec::new() } else { [vec![first], others].concat() }
     }
 }

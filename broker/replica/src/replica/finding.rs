@@ -34,13 +34,6 @@ pub(super) struct Found {
     left_behind: BTreeMap<Key, PartitionDir>,
 }
 
-/// Whether records may be on this broker that no other one has. A replica that a reassignment adds is in none of these sets until
-/// it has fetched.
-fn may_be_needed(registration: &PartitionRegistration, broker: i32) -> bool {
-    let PartitionRegistration { isr, elr, last_known_elr, .. } = registration;
-    [isr, elr, last_known_elr].into_iter().any(|replicas| replicas.contains(&broker))
-}
-
 fn report_strange(directory: &PartitionDir) {
     tracing::warn!(
         target: "kafka.log.LogManager",
@@ -137,7 +130,7 @@ impl Replicas {
         self.doubt_returned_logs(image, &found);
         for (key, log_dir, directory) in left_behind {
             let registration = image.topics.partition_by_id(key.0, key.1);
-            let is_needed = registration.is_some_and(|registration| may_be_needed(registration, self.host.id));
+            let is_needed = registration.is_some_and(|registration| registration.counts_on(self.host.id));
             if is_needed && !found.logs.contains_key(&key) {
                 found.left_behind.insert(key, directory);
                 continue;
@@ -221,7 +214,7 @@ impl Replicas {
             is_checkpointed: directories.is_checkpointed(&name),
             others: Others::of(registration, self.host.id),
             is_renamed: stray.or(left_behind).is_some(),
-            is_new: registration.adding_replicas.contains(&self.host.id) && !may_be_needed(registration, self.host.id),
+            is_new: registration.is_newcomer(self.host.id),
         };
         let verdict = traces.verdict();
         match (verdict, stray, left_behind) {

@@ -1,10 +1,12 @@
 //! Replicas that the start found without their records, and the reports of logs that the controller needs for an election.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use milena_metadata::log_report::{LogReport, LogTail, Loss};
 use milena_metadata::{PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY};
 use milena_partition::log_tail;
+use milena_protocol::TopicPartition;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -92,7 +94,19 @@ impl Replicas {
         is_elected || Others::of(partition, id) == Others::InSync
     }
 
-    /// The reports about partitions without a leader, and about eligible replicas that have lost records.
+    /// The partitions without a leader whose replica on this broker was in a log dir that is missing.
+    pub fn partitions_that_miss_a_log_dir(&self) -> Vec<TopicPartition> {
+        let (image, losses) = (self.image(), self.losses.replicas.lock().clone());
+        let missing = losses.into_iter().filter(|(_, loss)| *loss == Some(Loss::LogDir));
+        let waiting = missing.filter_map(|((topic_id, index), _)| {
+            let topic = image.topics.by_id(topic_id)?;
+            let has_leader = topic.partitions.get(&index)?.has_leader();
+            (!has_leader).then(|| TopicPartition { topic: Arc::clone(&topic.name), partition: index })
+        });
+        waiting.collect()
+    }
+
+    /// The reports about partitions without a leader, and about replicas that have lost records while an election still counts on them.
     pub(crate) fn log_reports(&self, scope: &Scope) -> Vec<LogReport> {
         let image = self.image();
         let mut reports = Vec::new();
@@ -106,7 +120,7 @@ impl Replicas {
     fn log_report(&self, topic_id: Uuid, index: i32, registration: &PartitionRegistration) -> Option<LogReport> {
         let id = self.host.id;
         let is_wanted = if registration.has_leader() {
-            registration.elr.contains(&id) && self.losses.get(topic_id, index).is_some()
+            registration.counts_on(id) && !registration.isr.contains(&id) && self.losses.get(topic_id, index).is_some()
         } else {
             registration.replicas.contains(&id)
         };

@@ -78,13 +78,14 @@ pub(super) enum Verdict {
 
 impl Traces {
     pub(super) fn verdict(self) -> Verdict {
-        let loss = if self.assigned == Assigned::Elsewhere || self.is_renamed { Loss::LogDir } else { Loss::Log };
+        let is_renamed = self.is_renamed && !self.is_new;
+        let loss = if self.assigned == Assigned::Elsewhere || is_renamed { Loss::LogDir } else { Loss::Log };
         let may_be_offline = self.any_offline && !matches!(self.assigned, Assigned::Online(_));
         match self.others {
             _ if may_be_offline => Verdict::Offline,
             _ if loss == Loss::Log && planted::is(Bug::LeadWithEmptyDisk) => Verdict::New,
             Others::InSync => Verdict::Copied(loss),
-            _ if self.is_renamed && !self.is_new => Verdict::Renamed,
+            _ if is_renamed => Verdict::Renamed,
             Others::Undecided => Verdict::Waits(loss),
             Others::None if loss == Loss::LogDir => Verdict::Waits(loss),
             Others::None if self.is_checkpointed => Verdict::Lost,
@@ -159,6 +160,6 @@ mod tests {
     #[test]
     fn a_new_replica_reports_a_loss_in_spite_of_the_log_of_an_earlier_assignment() {
         let added = Traces { others: Others::Undecided, is_renamed: true, is_new: true, ..ALONE };
-        check(added, Verdict::Waits(Loss::LogDir));
+        check(added, Verdict::Waits(Loss::Log));
     }
 }

@@ -124,6 +124,6 @@ fn row(
         .with_replica_nodes(broker_ids(&partition.replicas))
         .with_isr_nodes(broker_ids(&partition.isr))
         .with_eligible_leader_replicas(Some(broker_ids(&partition.elr)))
-        .with_last_known_elr(Some(broker_ids(&partition.last_known_elr)))
+        .with_last_known_elr(Some(broker_ids(partition.last_known_leader().as_slice())))
         .with_offline_replicas(offline.map(|id| BrokerId(*id)).collect())
 }

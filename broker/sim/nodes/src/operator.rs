@@ -1,7 +1,7 @@
 //! An operator who replaces disks and changes voters as the manual says, while other things break.
 //!
-//! The operator finishes one job before the next begins, and asks for an unclean election only where no disk has a log. In some
-//! worlds a job is an accident and its mending.
+//! The operator finishes one job before the next begins, and asks for an unclean election only where a partition waits for a
+//! disk that is gone. In some worlds a job is an accident and its mending.
 
 mod accidents;
 mod backups;
@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use milena_protocol::kafka_uuid;
+use milena_protocol::{TopicPartition, kafka_uuid};
 use rand::seq::{IndexedRandom, SliceRandom};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -37,6 +37,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How long a machine is off for a new disk.
 const REPAIR_MAX: Duration = Duration::from_secs(25);
 const UNCLEAN: i8 = 1;
+/// Until a broker warns of a missing log dir.
+const READING_TIME: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 struct Operator {
@@ -193,6 +195,7 @@ impl Operator {
         while nodes.iter().any(|id| lags(*id) || cluster.shortcoming(*id).is_some()) {
             self.read_complaints().await;
             self.elect_where_all_logs_are_lost().await;
+            self.give_missing_disks_up().await;
             self.replace_leaders_with_gaps().await;
             sleep(LOOK_AGAIN).await;
         }
@@ -220,6 +223,35 @@ impl Operator {
                 }
                 elect_uncleanly(&mut self.client, &topic.name, *index).await;
             }
+        }
+    }
+
+    /// Does what the brokers' logs and the doctor say: every disk that still exists is mounted, so the operator gives the others up
+    /// once all replicas run. A fault at that moment could hide the best log from the election, so this waits for the last one.
+    async fn give_missing_disks_up(&mut self) {
+        let cluster = Arc::clone(&self.cluster);
+        let waiting = || -> BTreeSet<_> {
+            let is_up =
+                |id: i32| cluster.machine(id).is_well() && cluster.image().is_some_and(|it| it.brokers.is_active(id));
+            if !cluster.trouble_left().is_zero() || !(1..=cluster.world.brokers).all(is_up) {
+                return BTreeSet::new();
+            }
+            let has_others = |name: &TopicPartition| {
+                let image = cluster.image();
+                image.is_some_and(|it| {
+                    it.topics.partition(&name.topic, name.partition).is_some_and(|it| it.replicas.len() > 1)
+                })
+            };
+            cluster.nodes().flat_map(|node| node.replicas.partitions_that_miss_a_log_dir()).filter(has_others).collect()
+        };
+
+        let before = waiting();
+        if before.is_empty() {
+            return;
+        }
+        sleep(READING_TIME).await;
+        for name in waiting().intersection(&before) {
+            elect_uncleanly(&mut self.client, &name.topic, name.partition).await;
         }
     }
 

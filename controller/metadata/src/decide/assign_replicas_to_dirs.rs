@@ -108,7 +108,8 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
     let topic = context.image.topics.by_id(report.topic_id)?;
     let partition = topic.partitions.get(&report.partition_id)?;
     // A replica that is in sync with a leader has caught up since its report.
-    let is_concerned = !partition.has_leader() || partition.elr.contains(&broker.id);
+    let is_concerned =
+        !partition.has_leader() || (partition.counts_on(broker.id) && !partition.isr.contains(&broker.id));
     if !is_concerned || !report.is_current(context.image, broker.id, broker.epoch) {
         return None;
     }
@@ -117,6 +118,7 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
         if report.loss.is_some() && partition.replicas.len() > 1 {
             change.target_isr.retain(|replica| *replica != broker.id);
             change.unclean_shutdown_replica = Some(broker.id);
+            change.replica_with_loss = Some(broker.id);
         }
     })
 }

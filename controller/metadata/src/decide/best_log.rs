@@ -1,7 +1,9 @@
 //! Chooses a leader by the replicas' logs when no replica is known to have all committed records.
 //!
 //! Kafka elects the last known leader then, whatever is left of its log. Here the partition waits until every replica has
-//! reported its log or its loss, and the best log leads. `docs/replication.md` has the rule and its limits.
+//! reported its log or its loss, and the best log leads. It does not wait for an absent replica that a reassignment is adding and
+//! that was never in sync. If the last in-sync and eligible replicas have all lost their logs, any other copy may be the best one,
+//! so the partition waits for that replica too, and for missing log dirs. `docs/replication.md` has the rule and its limits.
 
 use milena_protocol::{LeaderEpoch, Offset};
 use uuid::Uuid;
@@ -29,6 +31,10 @@ struct Candidate<'a> {
     /// Its broker is neither fenced nor stopping.
     is_active: bool,
     is_directory_online: bool,
+    /// It was in sync or eligible when the last record was committed.
+    had_all_committed: bool,
+    /// A reassignment is adding it, and it has never been in sync.
+    is_newcomer: bool,
 }
 
 impl Candidate<'_> {
@@ -38,6 +44,15 @@ impl Candidate<'_> {
 
     fn loss(&self) -> Option<Loss> {
         self.report?.loss
+    }
+
+    fn has_kept_its_log(&self) -> bool {
+        self.report.is_some_and(|report| matches!(report.loss, None | Some(Loss::Metadata)))
+    }
+
+    /// A newcomer that runs reports within a second, and may have records that a power cut has taken from the others.
+    fn is_absent_newcomer(&self) -> bool {
+        self.is_newcomer && self.report.is_none() && !self.may_lead()
     }
 
     fn has_lost_all(&self) -> bool {
@@ -63,17 +78,23 @@ impl<'a> Candidates<'a> {
             return Self { replicas: Vec::new(), last_leader: None, all_can_report: true };
         }
 
+        // An added replica is also remembered if it has left the ISR long ago.
+        let had_all_committed = |id: i32| {
+            partition.last_known_leader() == Some(id)
+                || (partition.counts_on(id) && !partition.adding_replicas.contains(&id))
+        };
         let candidate = |id: &i32| Candidate {
             id: *id,
             report: context.log_reports.get(image, topic_id, index, *id),
             is_active: is_active(*id),
             is_directory_online: is_directory_online(image, partition, *id),
+            had_all_committed: had_all_committed(*id),
+            is_newcomer: partition.is_newcomer(*id),
         };
         // A broker that Kafka left out of sync may be gone for good, so no election waits for its report.
-        let is_trusted =
-            |id: &i32| [&partition.isr, &partition.elr, &partition.last_known_elr].iter().any(|it| it.contains(id));
-        let is_awaited =
-            |id: &&i32| is_trusted(id) || !image.brokers.get(**id).is_some_and(|it| image.is_left_by_kafka(it));
+        let is_awaited = |id: &&i32| {
+            partition.counts_on(**id) || !image.brokers.get(**id).is_some_and(|it| image.is_left_by_kafka(it))
+        };
         let replicas: Vec<Candidate<'a>> = partition.replicas.iter().filter(is_awaited).map(candidate).collect();
 
         // The partition's epoch has grown with the loss of its leader.
@@ -83,7 +104,7 @@ impl<'a> Candidates<'a> {
             of_leader
                 .is_some_and(|it| reports.any(|report| report.tail.disproves(&it.tail, partition.leader_epoch - 1)))
         };
-        let last_leader = partition.last_known_elr.first().copied().filter(|id| !has_older_copy(id));
+        let last_leader = partition.last_known_leader().filter(|id| !has_older_copy(id));
         Self { replicas, last_leader, all_can_report: all_can_report(image, partition) }
     }
 
@@ -108,22 +129,25 @@ impl<'a> Candidates<'a> {
             return self.last_leader().filter(|leader| leader.may_lead()).map(|leader| leader.id);
         }
 
-        let ranks: Vec<Rank> = self.replicas.iter().map(|replica| self.rank(replica)).collect::<Option<_>>()?;
+        let has_full_log = self.replicas.iter().any(|replica| replica.had_all_committed && replica.has_kept_its_log());
+        // A leader that lacks committed records would take them from the logs on disks that are only not mounted.
+        if !has_full_log && self.replicas.iter().any(|replica| replica.loss() == Some(Loss::LogDir)) {
+            return None;
+        }
+        let awaited = self.replicas.iter().filter(|replica| !(has_full_log && replica.is_absent_newcomer()));
+        let ranked = awaited.map(|replica| Some((replica, self.rank(replica)?))).collect::<Option<Vec<_>>>()?;
         if self.replicas.iter().all(Candidate::has_lost_all) {
-            // An empty leader would erase the logs on disks that are only not mounted.
-            let may_return = self.replicas.iter().any(|replica| replica.loss() == Some(Loss::LogDir));
-            return self.without_log().filter(|_| !may_return);
+            return self.without_log();
         }
 
-        let highest = ranks.iter().max()?;
+        let highest = ranked.iter().map(|(_, rank)| rank).max()?;
         // Of equal logs the last leader's leads, as in Kafka. It reports while it is still fenced, so the election waits for it.
         if let Some(leader) = self.last_leader().filter(|leader| self.rank(leader).as_ref() == Some(highest))
             && leader.is_directory_online
         {
             return leader.is_active.then_some(leader.id);
         }
-        let mut ranked = self.replicas.iter().zip(&ranks);
-        ranked.find(|(replica, rank)| *rank == highest && replica.may_lead()).map(|(replica, _)| replica.id)
+        ranked.iter().find(|(replica, rank)| rank == highest && replica.may_lead()).map(|(replica, _)| replica.id)
     }
 
     /// The best choice among the replicas that can lead now.

@@ -40,7 +40,12 @@ pub struct PartitionRegistration {
     pub adding_replicas: Vec<i32>,
     /// Eligible leader replicas (KIP-966): out of sync, yet with everything committed.
     pub elr: Vec<i32>,
-    /// Members of the above that have become unclean since.
+    /// The last known leader, and then the replicas that an election must remember although they are neither in sync nor eligible:
+    ///
+    /// * those that would be eligible, but have crashed or lost their logs;
+    /// * those that a reassignment is adding, and that have been in sync.
+    ///
+    /// It is empty while there is a leader and no such replica. Kafka has only [the leader](Self::last_known_leader) here.
     pub last_known_elr: Vec<i32>,
     /// The leader, or [`NO_LEADER`].
     pub leader: i32,
@@ -71,6 +76,21 @@ impl PartitionRegistration {
     /// Whether replicas are being added or removed.
     pub fn is_reassigning(&self) -> bool {
         !self.removing_replicas.is_empty() || !self.adding_replicas.is_empty()
+    }
+
+    /// The replica that has led last, while the partition has no leader.
+    pub fn last_known_leader(&self) -> Option<i32> {
+        self.last_known_elr.first().copied().filter(|_| !self.has_leader())
+    }
+
+    /// Whether an election counts on the records of this replica: it is in sync, eligible, or remembered.
+    pub fn counts_on(&self, replica: i32) -> bool {
+        [&self.isr, &self.elr, &self.last_known_elr].into_iter().any(|replicas| replicas.contains(&replica))
+    }
+
+    /// Whether a reassignment is adding this replica, and it has never been in sync.
+    pub fn is_newcomer(&self, replica: i32) -> bool {
+        self.adding_replicas.contains(&replica) && !self.counts_on(replica)
     }
 
     /// The log directory of a replica; None when it does not replicate this partition.

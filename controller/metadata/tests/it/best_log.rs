@@ -13,9 +13,9 @@ use crate::support::{Cluster, directory};
 use crate::topics::{assigned, create};
 
 /// The leader epochs of a log with their start offsets, and its end.
-type Log<'a> = (&'a [(i32, i64)], i64);
+pub(crate) type Log<'a> = (&'a [(i32, i64)], i64);
 
-const NO_LOG: Log<'_> = (&[], 0);
+pub(crate) const NO_LOG: Log<'_> = (&[], 0);
 
 impl Cluster {
     /// All replicas of the topic's first partition report the same log.
@@ -35,7 +35,7 @@ impl Cluster {
 }
 
 /// One partition on brokers 1 to 3.
-struct Outage(Cluster);
+pub(crate) struct Outage(pub(crate) Cluster);
 
 impl Outage {
     /// All three have crashed and are back. Broker 3 is the last known leader.
@@ -46,51 +46,66 @@ impl Outage {
     fn with_features_off(names: &[&str]) -> Self {
         let mut outage = Self::before(names);
         (1..=3).for_each(|id| outage.restart(id));
-        assert_eq!((outage.leader(), &*outage.partition().last_known_elr), (NO_LEADER, &[3][..]));
+        assert_eq!(outage.partition().last_known_leader(), Some(3));
         outage
     }
 
     fn before(features_off: &[&str]) -> Self {
-        let mut cluster = Cluster::with_brokers(3);
+        Self::with_replicas(&[1, 2, 3], features_off)
+    }
+
+    /// The partition is on these brokers of four, and all is well.
+    pub(crate) fn with_replicas(replicas: &[i32], features_off: &[&str]) -> Self {
+        let mut cluster = Cluster::with_brokers(4);
         for name in features_off {
             cluster.apply(&[Record::FeatureLevel(FeatureLevelRecord { name: (*name).into(), feature_level: 0 })]);
         }
-        create(&mut cluster, vec![assigned("t", &[(0, &[1, 2, 3])])]);
+        create(&mut cluster, vec![assigned("t", &[(0, replicas)])]);
         Self(cluster)
     }
 
-    fn partition(&self) -> PartitionRegistration {
+    /// Sets a config of the topic.
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        self.0.apply(&[Record::Config(ConfigRecord {
+            resource_type: ConfigResourceType::Topic.id(),
+            resource_name: "t".into(),
+            name: name.into(),
+            value: Some(value.into()),
+        })]);
+    }
+
+    pub(crate) fn partition(&self) -> PartitionRegistration {
         PartitionRegistration::clone(&self.0.topic("t").partitions[&0])
     }
 
-    fn leader(&self) -> i32 {
+    pub(crate) fn leader(&self) -> i32 {
         self.partition().leader
     }
 
-    fn epoch(&self, id: i32) -> i64 {
+    pub(crate) fn epoch(&self, id: i32) -> i64 {
         self.0.image.brokers.get(id).unwrap().epoch
     }
 
-    fn restart(&mut self, id: i32) {
+    pub(crate) fn restart(&mut self, id: i32) {
         self.0.start_broker(id, 100 + self.0.image.offset as u128, -1);
     }
 
-    fn fence(&mut self, id: i32) {
+    pub(crate) fn fence(&mut self, id: i32) {
         self.0.run(Operation::FenceBroker { broker_id: id, broker_epoch: self.epoch(id) });
     }
 
-    fn operation(&self, id: i32, log: Log<'_>, loss: Option<Loss>) -> Operation {
+    pub(crate) fn operation(&self, id: i32, log: Log<'_>, loss: Option<Loss>) -> Operation {
         self.0.log_report("t", id, log, loss)
     }
 
     /// Returns the leader after the report.
-    fn report(&mut self, id: i32, log: Log<'_>) -> i32 {
+    pub(crate) fn report(&mut self, id: i32, log: Log<'_>) -> i32 {
         self.0.run(self.operation(id, log, None));
         self.leader()
     }
 
     /// The broker comes back on another disk, or has lost the log on its disk.
-    fn report_loss(&mut self, id: i32, loss: Loss) -> i32 {
+    pub(crate) fn report_loss(&mut self, id: i32, loss: Loss) -> i32 {
         if loss == Loss::LogDir {
             self.fence(id);
             let request = Cluster::registration(id, 99, -1).with_log_dirs(vec![directory(id + 10)]);
@@ -101,7 +116,7 @@ impl Outage {
         self.leader()
     }
 
-    fn ask_for_unclean_election(&mut self) -> i32 {
+    pub(crate) fn ask_for_unclean_election(&mut self) -> i32 {
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
         self.0.run(Operation::ElectLeaders { version: 2, request: request.with_timeout_ms(1) });
         self.leader()
@@ -157,7 +172,9 @@ fn after_a_restore_the_last_known_leader_is_no_measure() {
 fn a_replica_that_has_lost_its_log_does_not_lead_while_another_has_one() {
     for loss in [Loss::Log, Loss::LogDir] {
         for log in [(&[(0, 0)][..], 10), NO_LOG] {
-            let mut outage = Outage::new();
+            let mut outage = Outage::before(&[]);
+            outage.set("min.insync.replicas", "2");
+            (1..=3).for_each(|id| outage.restart(id));
             assert_eq!([outage.report_loss(1, loss), outage.report_loss(3, loss)], [NO_LEADER; 2]);
             assert_eq!(outage.report(2, log), 2);
         }
@@ -240,12 +257,7 @@ fn an_unclean_election_takes_the_best_log_that_is_there() {
     assert_eq!(waiting().ask_for_unclean_election(), 2);
 
     let mut outage = waiting();
-    outage.0.apply(&[Record::Config(ConfigRecord {
-        resource_type: ConfigResourceType::Topic.id(),
-        resource_name: "t".into(),
-        name: "unclean.leader.election.enable".into(),
-        value: Some("true".into()),
-    })]);
+    outage.set("unclean.leader.election.enable", "true");
     outage.0.run(Operation::ElectUncleanLeaders);
     assert_eq!(outage.leader(), 2);
 }

@@ -10,6 +10,8 @@ mod alter_partition;
 #[cfg(test)]
 mod authorizer;
 #[cfg(test)]
+mod awaited;
+#[cfg(test)]
 mod best_log;
 #[cfg(test)]
 mod configs;

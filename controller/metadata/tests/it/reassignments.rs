@@ -19,7 +19,7 @@ fn cluster() -> Cluster {
 }
 
 /// `None` gives the move up. Returns the error code and message.
-fn reassign(cluster: &mut Cluster, replicas: Option<&[i32]>) -> (i16, Option<String>) {
+pub(crate) fn reassign(cluster: &mut Cluster, replicas: Option<&[i32]>) -> (i16, Option<String>) {
     let replicas = replicas.map(|replicas| replicas.iter().map(|id| BrokerId(*id)).collect());
     let partition = ReassignablePartition::default().with_partition_index(0).with_replicas(replicas);
     let topic = ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
@@ -35,7 +35,7 @@ fn partition(cluster: &Cluster) -> PartitionRegistration {
 }
 
 /// The leader reports these in-sync replicas.
-fn in_sync(cluster: &mut Cluster, isr: &[i32]) {
+pub(crate) fn in_sync(cluster: &mut Cluster, isr: &[i32]) {
     let leader = partition(cluster).leader;
     let operation = ask(cluster, leader, wanted(cluster, isr));
     cluster.run(operation);

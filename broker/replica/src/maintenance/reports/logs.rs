@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_metadata::log_report::LogReport;
+use milena_metadata::log_report::{LogReport, Loss};
 use milena_protocol::LeaderEpoch;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -19,6 +19,8 @@ use crate::replica::unreported::Scope;
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 /// How long partitions wait for an election before the operator is warned, and the time between warnings.
 const WARN_EVERY: Duration = Duration::from_secs(30);
+/// The first warning comes sooner on a broker that misses a log dir: that does not mend itself.
+const WARN_OF_LOG_DIR_AFTER: Duration = Duration::from_secs(5);
 
 /// Remembers which reports were sent.
 #[derive(Debug, Default)]
@@ -48,8 +50,11 @@ impl LogReporter {
             self.sent.clear();
             self.repeat_at = Some(now + REPEAT_EVERY * reports.len().div_ceil(PARTITIONS_MAX) as u32);
         }
-        if *self.warn_at.get_or_insert(now + WARN_EVERY) <= now {
-            self.warn_at = None;
+        let misses_log_dir = reports.iter().any(|report| report.loss == Some(Loss::LogDir));
+        let patience = if misses_log_dir { WARN_OF_LOG_DIR_AFTER } else { WARN_EVERY };
+        if *self.warn_at.get_or_insert(now + patience) <= now {
+            self.warn_at = Some(now + WARN_EVERY);
+            warn_of_missing_log_dir(node);
             warn_of_waiting(node, &reports);
         }
 
@@ -64,6 +69,16 @@ impl LogReporter {
         }
         true
     }
+}
+
+/// Says that this broker's disk may be what the partitions without a leader wait for.
+fn warn_of_missing_log_dir(node: &ReplicaNode) {
+    let partitions = node.replicas.partitions_that_miss_a_log_dir();
+    let (count, Some(example)) = (partitions.len(), partitions.first()) else { return };
+    tracing::warn!(
+        target: "state.change.logger",
+        "Partitions without a leader were in a log dir that this broker does not find: {count}, such as {example}. That disk may have the last copies of their records. Stop the broker, mount the disk, and start it. If the disk is lost for good, start all other replicas, and then give its records up with kafka-leader-election.sh --election-type unclean"
+    );
 }
 
 /// Names the brokers that the partitions without a leader wait for.
@@ -84,6 +99,6 @@ fn warn_of_waiting(node: &ReplicaNode, reports: &[LogReport]) {
     let Some(example) = example else { return };
     tracing::warn!(
         target: "state.change.logger",
-        "Partitions wait for a leader: {count} on this broker, such as {example}. Their replicas on brokers {offline:?} are offline and may have records that the others lack. Bring them back, or give those records up with kafka-leader-election.sh --election-type unclean"
+        "Partitions wait for a leader: {count} on this broker, such as {example}. Their replicas on brokers {offline:?} are offline and may have records that the others lack. Start these brokers with all their disks, or give those records up with kafka-leader-election.sh --election-type unclean"
     );
 }
