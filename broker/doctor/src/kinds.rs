@@ -243,7 +243,9 @@ kinds! {
     // The cluster
     QUORUM_LOST "quorum-lost" Error {
         title: "The controllers have no working majority",
-        consequence: "No topic can be changed, and no partition gets a new leader.",
+        consequence: "No topic can be changed, and no partition gets a new leader. A broker whose followers are down \
+            refuses requests for committed offsets and end offsets, unless it is Apache Kafka or has \
+            unconfirmed.leader.reads.enable=true.",
         cure: "Start the controllers that are down. If they run, check the network between them. docs/recovery.md \
             has the steps for those that cannot return.",
     }
@@ -279,6 +281,20 @@ kinds! {
         consequence: "It leads no partition, and serves no client.",
         cure: "Start the broker with its node.id and its log dirs: with another id it is a new broker. If it runs, \
             read its log: it may have a full disk, or no way to the controllers.",
+    }
+    READS_REFUSED "reads-refused" Error {
+        title: "A broker refuses reads, because nothing confirms that it still leads",
+        consequence: "Consumers get neither committed offsets nor end offsets from it. They can still read from the \
+            beginning, or from a given offset.",
+        cure: "Start the nodes that are down, or repair the network. Do not restart this broker: it cannot start \
+            without a quorum. With unconfirmed.leader.reads.enable=true, brokers answer in the next outage as Apache \
+            Kafka does. A broker that is cut off then returns outdated offsets, and consumers process records twice.",
+    }
+    LOG_DIR_MISSING "log-dir-missing" Error {
+        title: "Partitions without a leader were in a log dir that is missing",
+        consequence: "That disk may have the last copies of their records, so the partitions wait for it.",
+        cure: "Stop the broker, mount the disk, and start it. Only if the disk is lost for good, start all other \
+            replicas and run the command. It gives up the records that no running replica has.",
     }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",

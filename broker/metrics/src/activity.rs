@@ -39,6 +39,11 @@ pub struct Activity {
     pub aside: Vec<Aside>,
     /// The log dirs whose disk does not answer.
     pub hanging: Vec<String>,
+    /// At most 1,000 partitions without a leader that were in a log dir which this broker does not find, by topic. The client may
+    /// describe the topics.
+    pub without_log_dir: Vec<(String, i32)>,
+    /// Whether this broker has lately refused a read because nothing confirms that it still leads.
+    pub refuses_reads: bool,
     /// Why this broker cannot connect to a leader that it follows, by the leader's id.
     pub unreachable_leaders: BTreeMap<i32, String>,
     /// The listeners on which a user has bitnami's default password. Empty unless the client has ALTER on the cluster.

@@ -296,7 +296,7 @@ impl Opened {
             &controller,
             &config.static_config,
         );
-        let successors = Successors::new(&replicas, &brokers, &controller);
+        let successors = Successors::new(&replicas, &brokers, &controller, &live);
         let base = Arc::new(ReplicaNode {
             id: config.node_id,
             broker_epoch,

@@ -2,7 +2,7 @@
 //!
 //! A write needs no such check, because the replicas of a former leader do not confirm it. While the broker has its lease, a read
 //! needs none either. Without the lease, it asks the in-sync replicas: a successor would be one of them.
-//! `docs/decisions/0015-former-leaders.md` says what that leaves open.
+//! `docs/decisions/0015-former-leaders.md` says what that leaves open. `unconfirmed.leader.reads.enable` turns the check off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,6 +16,7 @@ use kafka_protocol::ResponseError::{NotLeaderOrFollower, UnknownLeaderEpoch};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{ApiKey, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use milena_config::LiveConfig;
 use milena_controller::Controller;
 use milena_protocol::LeaderEpoch;
 use milena_replica::brokers::Brokers;
@@ -32,6 +33,10 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum requests in flight to one broker, each on its own connection.
 const UNDER_WAY_MAX: usize = 4;
 const VERSION: i16 = 4;
+/// Time between warnings about refused reads.
+const WARN_EVERY: Duration = Duration::from_mins(1);
+/// How long the doctor hears of a refused read, unless the lease returns.
+const REPORT_FOR: Duration = Duration::from_mins(5);
 
 /// A partition, and the epoch in which this broker leads it.
 type Term = (Arc<Partition>, LeaderEpoch);
@@ -41,13 +46,32 @@ pub(crate) struct Successors {
     replicas: Arc<Replicas>,
     brokers: Arc<Brokers>,
     controller: Controller,
+    config: Arc<LiveConfig>,
     turns: Mutex<BTreeMap<i32, Arc<Semaphore>>>,
+    /// When this broker has last warned of a refused read.
+    warned_at: Mutex<Option<Instant>>,
 }
 
 impl Successors {
-    pub(crate) fn new(replicas: &Arc<Replicas>, brokers: &Arc<Brokers>, controller: &Controller) -> Self {
-        let (replicas, brokers) = (Arc::clone(replicas), Arc::clone(brokers));
-        Self { replicas, brokers, controller: controller.clone(), turns: Mutex::default() }
+    pub(crate) fn new(
+        replicas: &Arc<Replicas>,
+        brokers: &Arc<Brokers>,
+        controller: &Controller,
+        config: &Arc<LiveConfig>,
+    ) -> Self {
+        Self {
+            replicas: Arc::clone(replicas),
+            brokers: Arc::clone(brokers),
+            controller: controller.clone(),
+            config: Arc::clone(config),
+            turns: Mutex::default(),
+            warned_at: Mutex::default(),
+        }
+    }
+
+    /// Whether this broker has lately refused a read, and still has no lease.
+    pub(crate) fn refuses_reads(&self) -> bool {
+        !self.replicas.host().mandate.has_lease() && self.warned_at.lock().is_some_and(|at| at.elapsed() < REPORT_FOR)
     }
 
     /// Those of the partitions that this broker seems to lead, but that may have had another leader before this call.
@@ -60,6 +84,9 @@ impl Successors {
         if has_lease || !self.controller.has_company() || planted::is(Bug::AnswerAsFormerLeader) {
             return BTreeSet::new();
         }
+        if self.config.settings().unconfirmed_leader_reads_enable {
+            return BTreeSet::new();
+        }
 
         let deadline = Instant::now() + PATIENCE;
         let asking = Box::pin(async {
@@ -70,11 +97,26 @@ impl Successors {
             }
             doubtful
         });
-        tokio::select! {
+        let doubtful = tokio::select! {
             biased;
             doubtful = asking => doubtful,
             () = host.mandate.leased(), if !is_leaving => BTreeSet::new(),
+        };
+        if !doubtful.is_empty() && !is_leaving {
+            self.warn_of_refusal();
         }
+        doubtful
+    }
+
+    fn warn_of_refusal(&self) {
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_some_and(|at| at.elapsed() < WARN_EVERY) {
+            return;
+        }
+        *warned_at = Some(Instant::now());
+        tracing::warn!(
+            "This broker refuses requests for committed offsets and end offsets: neither a controller nor the in-sync replicas confirm that it still leads. Start the nodes that are down, or repair the network. With unconfirmed.leader.reads.enable=true it would answer as Apache Kafka does, at the risk of outdated offsets. Do not restart it to set that key: it cannot start without a quorum"
+        );
     }
 
     async fn ask_replicas(&self, partitions: BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {

@@ -119,4 +119,20 @@ fn without_a_quorum_a_leader_answers_as_long_as_its_replicas_do() {
     });
     assert_eq!(cluster.committed_offset(), Err(ResponseError::NotCoordinator));
     assert_eq!(cluster.listed_offset(EARLIEST), Ok(0));
+    cluster.until_printed(1, "With unconfirmed.leader.reads.enable=true");
+}
+
+#[test]
+fn the_last_node_answers_as_kafka_does_if_unconfirmed_reads_are_enabled() {
+    let mut cluster = Cluster::with_group(3, &[1, 2, 3]);
+    cluster.alter_config(ConfigResourceType::Broker, "unconfirmed.leader.reads.enable", Some("true"));
+    until("broker 1 has the config", || {
+        let configs = cluster.try_run("configs --describe --broker 1 --all");
+        configs.stdout.contains("unconfirmed.leader.reads.enable=true").then_some(())
+    });
+    cluster.signal_all("STOP", &[2, 3]);
+    (2..=3).for_each(|id| cluster.kill(id));
+    // The last lease ends.
+    std::thread::sleep(SESSION);
+    assert_eq!((cluster.listed_offset(LATEST), cluster.committed_offset()), (Ok(1), Ok(1)));
 }

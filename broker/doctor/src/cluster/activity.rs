@@ -9,7 +9,7 @@ use milena_client::{
 use super::{ask_brokers, dead_letters, disks::size, layout::Layout, schemas, store};
 use crate::{
     CLIENT_ID, kinds,
-    report::{Finding, Observations, Report, list},
+    report::{Finding, Observations, Report, list, tool, word},
 };
 
 const ONLY_MILENA: &str = "only Milena reports them";
@@ -40,6 +40,14 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
     for (id, activity) in brokers {
         for log_dir in &activity.hanging {
             seen.add(&kinds::LOG_DIR_HANGING, format!("{log_dir} on broker {id}"), []);
+        }
+        if activity.refuses_reads {
+            seen.add(&kinds::READS_REFUSED, format!("broker {id} has refused a read in the last five minutes"), []);
+        }
+        for (topic, index) in &activity.without_log_dir {
+            let options = format!("--election-type unclean --topic {} --partition {index}", word(topic));
+            let evidence = format!("broker {id} does not find the log dir of {topic}-{index}");
+            seen.add(&kinds::LOG_DIR_MISSING, evidence, [tool("leader-election", options)]);
         }
         for listener in &activity.default_passwords {
             seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);

@@ -1,11 +1,14 @@
 //! Faults of a cluster of three nodes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs, time::Duration};
 
-use milena_client::{TopicPartition, groups};
-use milena_test_nodes::{Nodes, Voters};
+use milena_client::{TopicPartition, groups, timestamp};
+use milena_test_nodes::{Nodes, Voters, until};
+use tokio::time::timeout;
 
 use crate::{assert_evidence, block_on, client, cure, finding, ids, until_diagnosis, until_findings};
+
+const UNCONFIRMED_READS: &str = "unconfirmed.leader.reads.enable=true";
 
 /// Commits an offset, which also creates `__consumer_offsets`.
 pub(crate) fn commit(nodes: &Nodes, group: &str, topic: &str, offset: i64) {
@@ -55,7 +58,34 @@ fn a_healthy_cluster_has_no_finding_and_each_dead_node_adds_some() {
     assert!(report.findings.iter().any(|finding| finding.id == "partitions-offline"), "{report:#?}");
 
     nodes.kill(2);
-    until_diagnosis(&nodes.address(1), |diagnosis| ids(diagnosis).contains(&"quorum-lost"));
+    let diagnosis = until_diagnosis(&nodes.address(1), |diagnosis| ids(diagnosis).contains(&"quorum-lost"));
+    assert!(finding(&diagnosis, "quorum-lost").consequence.contains(UNCONFIRMED_READS));
+
+    // Broker 1 leads `pair` alone, and refuses its end offset once its lease has ended.
+    let end = BTreeMap::from([(TopicPartition::new("pair", 0), timestamp::LATEST)]);
+    until("the broker refuses a read", || {
+        _ = block_on(async { timeout(Duration::from_secs(1), client(&nodes.address(1)).offsets(&end)).await });
+        nodes.log(1).contains(UNCONFIRMED_READS).then_some(())
+    });
+    let diagnosis = until_diagnosis(&nodes.address(1), |diagnosis| ids(diagnosis).contains(&"reads-refused"));
+    assert!(finding(&diagnosis, "reads-refused").cure.contains(UNCONFIRMED_READS));
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn the_command_gives_a_missing_disk_up() {
+    let mut nodes = Nodes::started(3, "");
+    nodes.run("topics --create --topic orders --replica-assignment 1:2 --config min.insync.replicas=1");
+    nodes.stop(2);
+    nodes.stop(1);
+    fs::remove_dir_all(nodes.log_dir(1)).expect("the disk is there");
+    nodes.start_all();
+
+    let servers = nodes.bootstrap();
+    let diagnosis = until_findings(&servers, &["log-dir-missing", "partitions-offline"]);
+    assert_evidence(&diagnosis, "log-dir-missing", "broker 1 does not find the log dir of orders-0");
+    cure(&finding(&diagnosis, "log-dir-missing").commands);
+    until_findings(&servers, &[]);
 }
 
 #[test]

@@ -28,6 +28,7 @@ use crate::handlers::{Reply, encode_with};
 const BEFORE_CLIENT_ID: usize = 8;
 const CONNECTIONS_MAX: usize = 1000;
 const BLOCKED_LETTERS_MAX: usize = 1000;
+const PARTITIONS_MAX: usize = 1000;
 
 /// The name of the request with this key.
 pub(crate) fn name(key: i16) -> Option<&'static str> {
@@ -119,12 +120,20 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         tiering: tiering(context),
         aside: aside(context),
         hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),
+        without_log_dir: without_log_dir(context),
+        refuses_reads: node.successors.refuses_reads(),
         unreachable_leaders: node.brokers.unreachable_leaders.lock().clone(),
         default_passwords: if is_admin { node.sasl.with_default_password(&node.image()) } else { Vec::new() },
         blocked_letters: blocked_letters(context),
         schema_registry: node.schema_registry.lock().clone(),
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
+}
+
+fn without_log_dir(context: &Context<'_>) -> Vec<(String, i32)> {
+    let partitions = context.node.replicas.partitions_that_miss_a_log_dir().into_iter();
+    let visible = partitions.filter(|it| OnTopic::listed(Describe).allows(context, &it.topic));
+    visible.take(PARTITIONS_MAX).map(|it| (it.topic.to_string(), it.partition)).collect()
 }
 
 fn blocked_letters(context: &Context<'_>) -> Vec<BlockedLetters> {
