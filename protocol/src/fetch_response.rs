@@ -26,7 +26,7 @@ const FIRST_FLEXIBLE: i16 = 12;
 const FIRST_WITH_TOPIC_IDS: i16 = 13;
 /// Room that a topic needs beside its name, and a partition beside its aborted transactions.
 const TOPIC_BYTES: usize = 24;
-const PARTITION_BYTES: usize = 72;
+const PARTITION_BYTES: usize = 88;
 const ABORTED_TRANSACTION_BYTES: usize = 17;
 /// An answer with at most so many bytes of records in memory copies them.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
@@ -35,6 +35,10 @@ const COPIED_BYTES_MAX: usize = 16 * 1024;
 pub const CLEANED_EVERYWHERE: u32 = 0x4D4F;
 /// The tag of [`PartitionResponse::keeps_waiting`]; Kafka has no such field.
 pub const KEEPS_WAITING: u32 = 0x4D50;
+/// The tag of [`PartitionResponse::read_for`]; Kafka has no such field.
+pub const READ_FOR: u32 = 0x4D52;
+/// The tag of [`PartitionResponse::gap_end`]; Kafka has no such field.
+pub const GAP_END: u32 = 0x4D53;
 
 /// An answer to Fetch. Fields that a version does not have are left out silently.
 #[derive(Clone, Debug, Default)]
@@ -85,6 +89,10 @@ pub struct PartitionResponse {
     pub cleaned_everywhere: Offset,
     /// For Milena's followers (v12+): the row has only offsets, and the follower still waits for records of the partition.
     pub keeps_waiting: bool,
+    /// For Milena's followers (v12+): the last fetched epoch and the fetch offset that this row answers.
+    pub read_for: Option<EpochEndOffset>,
+    /// For Milena's followers (v12+): the log has no batch from the fetch offset up to this one. 0 is left out.
+    pub gap_end: Offset,
     /// Aborted transactions among the records (v4+): null for read_uncommitted, a list for read_committed.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Where the consumer should read instead (v11+), -1 for here.
@@ -107,6 +115,8 @@ impl PartitionResponse {
             snapshot_id: None,
             cleaned_everywhere: 0,
             keeps_waiting: false,
+            read_for: None,
+            gap_end: 0,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Vec::new(),
@@ -381,6 +391,8 @@ struct PartitionTags {
     snapshot_id: Option<SnapshotId>,
     cleaned_everywhere: Option<Offset>,
     keeps_waiting: bool,
+    read_for: Option<EpochEndOffset>,
+    gap_end: Option<Offset>,
 }
 
 impl PartitionTags {
@@ -391,6 +403,8 @@ impl PartitionTags {
             snapshot_id: partition.snapshot_id.filter(|tag| (tag.end_offset, tag.epoch) != (-1, -1)),
             cleaned_everywhere: Some(partition.cleaned_everywhere).filter(|offset| *offset > 0),
             keeps_waiting: partition.keeps_waiting,
+            read_for: partition.read_for,
+            gap_end: Some(partition.gap_end).filter(|offset| *offset > 0),
         }
     }
 
@@ -399,7 +413,9 @@ impl PartitionTags {
             + u8::from(self.current_leader.is_some())
             + u8::from(self.snapshot_id.is_some())
             + u8::from(self.cleaned_everywhere.is_some())
-            + u8::from(self.keeps_waiting);
+            + u8::from(self.keeps_waiting)
+            + u8::from(self.read_for.is_some())
+            + u8::from(self.gap_end.is_some());
         head.put_u8(count);
         // Each: tag, size, the struct, its own empty tagged fields.
         if let Some(tag) = self.diverging_epoch {
@@ -428,6 +444,17 @@ impl PartitionTags {
         if self.keeps_waiting {
             put_uvarint(head, KEEPS_WAITING);
             head.put_u8(0);
+        }
+        if let Some(tag) = self.read_for {
+            put_uvarint(head, READ_FOR);
+            head.put_u8(12);
+            head.put_i32(tag.epoch);
+            head.put_i64(tag.end_offset);
+        }
+        if let Some(offset) = self.gap_end {
+            put_uvarint(head, GAP_END);
+            head.put_u8(8);
+            head.put_i64(offset);
         }
     }
 }

@@ -11,11 +11,15 @@
 //!
 //! A replica that a reassignment adds may have a log from an earlier assignment. The other replicas did not keep their tombstones and
 //! markers for that log, so it is not continued across a gap: the follower empties it and copies everything.
+//!
+//! Compaction leaves gaps in the offsets, and a consumer cannot tell them from lost records. A follower therefore appends after a gap
+//! only if the leader says that its own log has that gap.
 
 use milena_protocol::{LeaderEpoch, Offset};
-use milena_storage::Replicated;
 use milena_storage::leader_epochs::EpochEndOffset;
+use milena_storage::{LogPosition, Replicated};
 
+use crate::fetch_row::FetchPosition;
 use crate::planted::{Bug, Planted};
 
 /// What a follower asks its leader for.
@@ -37,6 +41,14 @@ pub struct FollowerFetch {
     pub cleaned: Offset,
 }
 
+impl FollowerFetch {
+    /// The position that an answer must name.
+    pub fn position(&self) -> FetchPosition {
+        let Self { leader_epoch, fetch_offset, last_fetched_epoch, .. } = *self;
+        FetchPosition { leader_epoch, fetch_offset, last_fetched_epoch }
+    }
+}
+
 /// What the leader answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchAnswer {
@@ -48,6 +60,10 @@ pub enum FetchAnswer {
         high_watermark: Offset,
         /// The leader's first offset.
         log_start_offset: Offset,
+        /// The leader's log has no batch from the fetch offset up to this one.
+        gap_end: Offset,
+        /// Every replica has compacted everything below.
+        cleaned_everywhere: Offset,
     },
     /// The logs share no more than the records before this epoch's end.
     Diverging(EpochEndOffset),
@@ -120,18 +136,22 @@ impl Follower {
         }
     }
 
+    /// What an answer that was read for the end of `log` in `leader_epoch` does to that log.
     pub(crate) fn on_answer(
         &mut self,
-        fetch: &FollowerFetch,
+        leader_epoch: LeaderEpoch,
+        log: &LogPosition,
         answer: &FetchAnswer,
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
     ) -> FollowerAction {
-        let log_end_offset = fetch.fetch_offset;
-        let is_empty = fetch.log_start_offset == log_end_offset;
+        let log_end_offset = log.log_end_offset;
+        let is_empty = log.log_start_offset == log_end_offset;
         self.may_have_earlier_log &= !is_empty && !self.planted.is(Bug::ContinueEarlierLog);
         match *answer {
             // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
-            FetchAnswer::Records { batches: Some(batches), .. } if batches.newest_epoch > fetch.leader_epoch => {
+            FetchAnswer::Records { batches: Some(batches), gap_end, .. }
+                if batches.newest_epoch > leader_epoch || batches.first_offset > log_end_offset.max(gap_end) =>
+            {
                 FollowerAction::None
             }
             FetchAnswer::Records { log_start_offset, .. }
@@ -147,7 +167,7 @@ impl Follower {
             {
                 FollowerAction::StartAt(log_start_offset)
             }
-            FetchAnswer::Records { batches, high_watermark, log_start_offset } => {
+            FetchAnswer::Records { batches, high_watermark, log_start_offset, .. } => {
                 self.has_common_record |= log_start_offset < log_end_offset || batches.is_some();
                 self.leader_high_watermark = high_watermark;
                 self.leader_log_start_offset = log_start_offset;
@@ -194,18 +214,21 @@ mod tests {
         EpochEndOffset { leader_epoch, end_offset }
     }
 
-    const FETCH: FollowerFetch = FollowerFetch {
-        replica_id: 2,
-        broker_epoch: 1,
-        leader_epoch: 5,
-        fetch_offset: 30,
-        last_fetched_epoch: 4,
-        log_start_offset: 0,
-        cleaned: 0,
-    };
+    const LOG: LogPosition =
+        LogPosition { log_start_offset: 0, log_end_offset: 30, last_epoch: 4, flushed: 0, cleaned: 0 };
 
     fn answered(answer: FetchAnswer, own: Option<EpochEndOffset>) -> FollowerAction {
-        Follower::new(1, Planted::none()).on_answer(&FETCH, &answer, |_| own)
+        Follower::new(1, Planted::none()).on_answer(5, &LOG, &answer, |_| own)
+    }
+
+    fn batches(first_offset: Offset) -> FetchedBatches {
+        FetchedBatches { first_offset, newest_epoch: 4, has_gap: false }
+    }
+
+    /// The answer of a leader whose log has nothing before these batches.
+    fn records(batches: Option<FetchedBatches>, log_start_offset: Offset) -> FetchAnswer {
+        let gap_end = batches.map_or(0, |batches| batches.first_offset);
+        FetchAnswer::Records { batches, high_watermark: 50, log_start_offset, gap_end, cleaned_everywhere: 0 }
     }
 
     #[test]
@@ -222,19 +245,33 @@ mod tests {
 
     #[test]
     fn records_of_an_epoch_above_its_own_are_refused() {
-        let records = |batches| FetchAnswer::Records { batches, high_watermark: 30, log_start_offset: 0 };
-        let batches = |newest_epoch| Some(FetchedBatches { first_offset: 30, newest_epoch, has_gap: false });
-        assert_eq!(answered(records(batches(6)), None), FollowerAction::None);
-        assert_eq!(answered(records(batches(5)), None), FollowerAction::Append);
-        assert_eq!(answered(records(None), None), FollowerAction::None);
+        let of_epoch = |newest_epoch| records(Some(FetchedBatches { newest_epoch, ..batches(30) }), 0);
+        assert_eq!(answered(of_epoch(6), None), FollowerAction::None);
+        assert_eq!(answered(of_epoch(5), None), FollowerAction::Append);
+        assert_eq!(answered(records(None, 0), None), FollowerAction::None);
+    }
+
+    #[test]
+    fn appends_after_a_gap_only_if_the_leader_has_nothing_there() {
+        let answer = |first_offset, gap_end| {
+            let batches = Some(batches(first_offset));
+            let answer = FetchAnswer::Records {
+                batches,
+                high_watermark: 50,
+                log_start_offset: 0,
+                gap_end,
+                cleaned_everywhere: 0,
+            };
+            answered(answer, None)
+        };
+        assert_eq!([answer(30, 0), answer(40, 40)], [FollowerAction::Append; 2]);
+        assert_eq!([answer(31, 0), answer(40, 39)], [FollowerAction::None; 2]);
     }
 
     #[test]
     fn an_empty_log_begins_with_the_batch_in_which_the_leaders_log_starts() {
-        let batches = Some(FetchedBatches { first_offset: 28, newest_epoch: 4, has_gap: false });
-        let records = FetchAnswer::Records { batches, high_watermark: 40, log_start_offset: 30 };
-        let fetch = FollowerFetch { log_start_offset: 30, ..FETCH };
-        let action = Follower::new(1, Planted::none()).on_answer(&fetch, &records, |_| None);
+        let (answer, empty) = (records(Some(batches(28)), 30), LogPosition { log_start_offset: 30, ..LOG });
+        let action = Follower::new(1, Planted::none()).on_answer(5, &empty, &answer, |_| None);
         assert_eq!(action, FollowerAction::StartAtAndAppend(28));
     }
 
@@ -242,12 +279,11 @@ mod tests {
     /// its own record at 29, and later, as the leader, answered a new batch of the same producer as a duplicate of it.
     #[test]
     fn keeps_no_record_below_the_leaders_log_start_that_may_be_another() {
-        let starts_at = |log_start_offset| FetchAnswer::Records { batches: None, high_watermark: 30, log_start_offset };
-        assert_eq!(answered(starts_at(30), None), FollowerAction::StartAt(30));
-        assert_eq!(answered(starts_at(29), None), FollowerAction::None);
+        assert_eq!(answered(records(None, 30), None), FollowerAction::StartAt(30));
+        assert_eq!(answered(records(None, 29), None), FollowerAction::None);
         let mut follower = Follower::new(1, Planted::none());
         for log_start_offset in [29, 30] {
-            let action = follower.on_answer(&FETCH, &starts_at(log_start_offset), |_| None);
+            let action = follower.on_answer(5, &LOG, &records(None, log_start_offset), |_| None);
             assert_eq!(action, FollowerAction::None, "the logs had a record in common, deleted by now");
         }
     }
@@ -255,21 +291,17 @@ mod tests {
     #[test]
     fn a_log_of_an_earlier_assignment_is_not_continued_across_a_gap() {
         let mut follower = Follower { may_have_earlier_log: true, ..Follower::new(1, Planted::none()) };
-        let mut answer = |fetch: &FollowerFetch, first_offset, has_gap| {
-            let batches = Some(FetchedBatches { first_offset, newest_epoch: 4, has_gap });
-            follower.on_answer(
-                fetch,
-                &FetchAnswer::Records { batches, high_watermark: 50, log_start_offset: 2 },
-                |_| None,
-            )
+        let mut answer = |log: &LogPosition, first_offset, has_gap| {
+            let batches = FetchedBatches { has_gap, ..batches(first_offset) };
+            follower.on_answer(5, log, &records(Some(batches), 2), |_| None)
         };
-        assert_eq!(answer(&FETCH, 30, false), FollowerAction::Append);
-        assert_eq!(answer(&FETCH, 30, true), FollowerAction::StartAt(2));
-        assert_eq!(answer(&FETCH, 31, false), FollowerAction::StartAt(2));
+        assert_eq!(answer(&LOG, 30, false), FollowerAction::Append);
+        assert_eq!(answer(&LOG, 30, true), FollowerAction::StartAt(2));
+        assert_eq!(answer(&LOG, 31, false), FollowerAction::StartAt(2));
 
-        let emptied = FollowerFetch { fetch_offset: 2, log_start_offset: 2, ..FETCH };
+        let emptied = LogPosition { log_start_offset: 2, log_end_offset: 2, ..LOG };
         assert_eq!(answer(&emptied, 5, true), FollowerAction::Append);
-        assert_eq!(answer(&FETCH, 31, true), FollowerAction::Append);
+        assert_eq!(answer(&LOG, 31, true), FollowerAction::Append);
     }
 
     #[test]

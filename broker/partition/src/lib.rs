@@ -14,6 +14,7 @@
 
 mod alter_partition;
 mod context;
+mod fetch_row;
 mod follower;
 mod in_sync;
 mod leader;
@@ -27,6 +28,7 @@ mod remote_replica;
 
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
 pub use context::{Context, Settings};
+pub use fetch_row::{FetchPosition, FetchRow};
 pub use follower::{FetchAnswer, FetchedBatches, FollowerAction, FollowerFetch};
 pub use leader::ClientMetadata;
 pub use log_tail::log_tail;

@@ -7,6 +7,7 @@ use milena_storage::leader_epochs::EpochEndOffset;
 
 use crate::alter_partition::{AlterPartition, AlterPartitionOutcome};
 use crate::context::{Context, Settings};
+use crate::fetch_row::{FetchPosition, FetchRow};
 use crate::follower::{FetchAnswer, Follower, FollowerAction, FollowerFetch};
 use crate::leader::{ClientMetadata, Leader};
 use crate::planted::{Bug, Planted};
@@ -522,34 +523,33 @@ impl PartitionCore {
         self.is_doubted = true;
     }
 
-    /// The leader says that every replica has compacted everything below `offset`.
-    pub fn on_cleaned_everywhere(&mut self, offset: Offset) {
-        self.cleaned_everywhere = offset.min(self.log.log_end_offset);
-    }
-
-    /// The leader has answered `fetch`. `epoch_end` is the log's own `end_offset_for_epoch`. An answer to a fetch of another
-    /// leader epoch, or from another position, changes nothing. Report the log with [`PartitionCore::on_log`] after the
-    /// action.
-    pub fn on_fetch_answer(
+    /// The leader has sent `row`. `epoch_end` is the log's own `end_offset_for_epoch`. Returns what to do with the row's batches, or
+    /// `None` if the row was read for another position or leader epoch: it then changes nothing. Report the log with
+    /// [`PartitionCore::on_log`] after the action.
+    pub fn on_fetch_answer<B>(
         &mut self,
-        fetch: &FollowerFetch,
-        answer: &FetchAnswer,
+        row: FetchRow<B>,
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
         context: &Context<'_>,
-    ) -> (FollowerAction, Effects) {
+    ) -> (Option<(FollowerAction, B)>, Effects) {
         let mut effects = Effects::default();
-        let is_present = fetch.leader_epoch == self.leader_epoch && fetch.fetch_offset == self.log.log_end_offset;
-        let Role::Followed(follower) = &mut self.role else { return (FollowerAction::None, effects) };
-        if !is_present {
-            return (FollowerAction::None, effects);
+        let (leader_epoch, log) = (self.leader_epoch, self.log);
+        let position =
+            FetchPosition { leader_epoch, fetch_offset: log.log_end_offset, last_fetched_epoch: log.last_epoch };
+        let (Role::Followed(follower), Some((answer, batches))) = (&mut self.role, row.open(position)) else {
+            return (None, effects);
+        };
+
+        if let FetchAnswer::Records { cleaned_everywhere, .. } = answer {
+            self.cleaned_everywhere = cleaned_everywhere.min(log.log_end_offset);
         }
-        self.is_doubted &= fetch.log_start_offset < fetch.fetch_offset;
+        self.is_doubted &= log.log_start_offset < log.log_end_offset;
         follower.may_have_earlier_log |= self.is_doubted;
-        let action = follower.on_answer(fetch, answer, epoch_end);
+        let action = follower.on_answer(leader_epoch, &log, &answer, epoch_end);
         if action == FollowerAction::None {
             self.advance(context, &mut effects);
         }
-        (action, effects)
+        (Some((action, batches)), effects)
     }
 }
 

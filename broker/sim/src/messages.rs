@@ -39,7 +39,7 @@ pub(crate) enum Message {
     ReportLog { broker_epoch: i64, report: LogReport },
     Metadata(Image),
     Fetch { fetch: FollowerFetch, high_watermark: Offset },
-    FetchAnswer { fetch: FollowerFetch, answer: Result<FetchAnswer, Refusal>, records: Payload, cleaned: Offset },
+    FetchAnswer { fetch: FollowerFetch, answer: Result<FetchAnswer, Refusal>, records: Payload },
     Produce { batch: u64, acks: i16, records: Bytes },
     ProduceAnswer { batch: u64, outcome: Result<Offset, ProduceError> },
     Read { leader_epoch: LeaderEpoch, offset: Offset, last_fetched_epoch: LeaderEpoch },

@@ -121,6 +121,8 @@ pub enum Bug {
     CopyOnlySetConfigs,
     /// A mirror copies the ACL that stops the source's producers.
     MirrorTheFence,
+    /// A follower takes each row of its leader for the answer to its newest fetch of that partition.
+    RowAnswersNewestFetch,
 }
 
 /// Whether this process has this bug.
@@ -161,7 +163,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 54] = [
+const BUGS: [Bug; 55] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -216,4 +218,5 @@ const BUGS: [Bug; 54] = [
     Bug::CopyOffsetEpochs,
     Bug::CopyOnlySetConfigs,
     Bug::MirrorTheFence,
+    Bug::RowAnswersNewestFetch,
 ];

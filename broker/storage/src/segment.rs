@@ -135,6 +135,7 @@ struct State {
 /// A batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchPosition {
+    pub(crate) base_offset: Offset,
     pub(crate) position: u64,
     pub(crate) size: u64,
 }
@@ -501,8 +502,8 @@ impl State {
             self.first_timestamp = Some(header.max_timestamp);
         }
         let size = header.size_in_bytes();
-        self.recent
-            .push(header.base_offset, RecentBatch { last_offset: header.last_offset(), position, size: size as u32 });
+        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+        self.recent.push(RecentBatch { base_offset, last_offset, position, size: size as u32 });
         self.size += size as u64;
         self.bytes_since_index_entry += size as u64;
     }

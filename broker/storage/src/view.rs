@@ -37,6 +37,8 @@ pub struct ReadPlan {
     pub check: Option<RangeCheck>,
     /// Size of the first batch, also if it does not fit.
     pub first_batch_bytes: usize,
+    /// Base offset of the first batch. The log has no batch between the wanted offset and this one.
+    pub first_batch_offset: Offset,
 }
 
 impl ReadPlan {
@@ -386,10 +388,8 @@ impl View {
                 }
                 continue;
             };
-            if planted::is(Bug::CallGapsDamage)
-                && !self.may_have_holes
-                && segment.header_at(first.position)?.is_some_and(|header| header.base_offset > start)
-            {
+            let first_batch_offset = first.base_offset;
+            if planted::is(Bug::CallGapsDamage) && !self.may_have_holes && first_batch_offset > start {
                 return Err(
                     CorruptFile { path: segment.path(LOG), position: first.position, reason: "a gap".into() }.into()
                 );
@@ -400,13 +400,13 @@ impl View {
             let len = available.min(if min_one_batch { max_bytes.max(first_batch_bytes) } else { max_bytes });
             if len < first_batch_bytes {
                 let first_batch_bytes = first_batch_bytes.min(available);
-                return Ok(ReadPlan { range: None, check: None, first_batch_bytes });
+                return Ok(ReadPlan { range: None, check: None, first_batch_bytes, first_batch_offset });
             }
             let source = segment.open_log()?;
             let (from, to) = (first.position, first.position + len as u64);
             let check = RangeCheck::new(segment, &source, from, to, start, self.end_of(index));
             let range = FileRange { source, position: first.position, len };
-            return Ok(ReadPlan { range: Some(range), check: Some(check), first_batch_bytes });
+            return Ok(ReadPlan { range: Some(range), check: Some(check), first_batch_bytes, first_batch_offset });
         }
         Ok(ReadPlan::default())
     }

@@ -305,8 +305,9 @@ fn a_follower_reports_the_log_start_that_it_takes_from_its_leader() {
     elect(&fixture.partition, OTHER, 1, &[LOCAL, OTHER]);
     let answer_with = |records: &[u8], log_start_offset| {
         let (_, fetch) = fixture.partition.next_fetch().unwrap();
-        let answer = LeadersAnswer::Records { records, high_watermark: 1, log_start_offset, cleaned_everywhere: 0 };
-        run(fixture.partition.on_fetch_answer(&fetch, answer, NOW, || Ok(()))).unwrap();
+        let answer =
+            LeadersAnswer::Records { records, high_watermark: 1, log_start_offset, gap_end: 0, cleaned_everywhere: 0 };
+        run(fixture.partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(()))).unwrap();
     };
     answer_with(&batch("old"), 0);
     assert_eq!(plan(&fixture, &mut slots, 1), (true, Some(0)));

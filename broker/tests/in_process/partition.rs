@@ -346,8 +346,14 @@ fn a_follower_fetches_again_after_a_wrong_checksum() {
     let answer_with = |records: &[u8]| {
         let (_, fetch) = partition.next_fetch().unwrap();
         assert_eq!(fetch.fetch_offset, 0);
-        let answer = LeadersAnswer::Records { records, high_watermark: 0, log_start_offset: 0, cleaned_everywhere: 0 };
-        run(partition.on_fetch_answer(&fetch, answer, NOW, || Ok(())))
+        let answer = LeadersAnswer::Records {
+            records,
+            high_watermark: 0,
+            log_start_offset: 0,
+            gap_end: 0,
+            cleaned_everywhere: 0,
+        };
+        run(partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(())))
     };
     let mut torn = batch("value");
     *torn.last_mut().unwrap() ^= 1;

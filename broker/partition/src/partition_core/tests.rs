@@ -62,7 +62,30 @@ fn log(log_end_offset: Offset, flushed: Offset) -> LogPosition {
     LogPosition { log_start_offset: 0, log_end_offset, last_epoch, flushed, cleaned: 0 }
 }
 
+/// The answer of a leader that has committed 12 records, and has nothing before `first_offset`.
+fn records(first_offset: Option<Offset>, log_start_offset: Offset) -> FetchAnswer {
+    let batches = first_offset.map(|first_offset| FetchedBatches { first_offset, newest_epoch: 3, has_gap: false });
+    let gap_end = first_offset.unwrap_or(0);
+    FetchAnswer::Records { batches, high_watermark: 12, log_start_offset, gap_end, cleaned_everywhere: 0 }
+}
+
 impl Test {
+    fn position(&mut self) -> FetchPosition {
+        self.run(|core, context| core.next_fetch(context)).expect("another broker leads").1.position()
+    }
+
+    fn answer(&mut self, read_for: FetchPosition, answer: FetchAnswer) -> (Option<FollowerAction>, Effects) {
+        let row = FetchRow::new(read_for, answer, ());
+        let (opened, effects) = self.run(|core, context| core.on_fetch_answer(row, |_| None, context));
+        (opened.map(|(action, ())| action), effects)
+    }
+
+    /// Answers the follower's next fetch.
+    fn answer_next(&mut self, answer: FetchAnswer) -> Option<FollowerAction> {
+        let position = self.position();
+        self.answer(position, answer).0
+    }
+
     /// A log with ten records, of which five are committed.
     fn new(flush_messages: i64) -> Test {
         let settings = Settings { min_in_sync_replicas: 2, flush_messages, replica_lag_time_max_ms: LAG_MS };
@@ -296,10 +319,7 @@ fn a_doubted_log_starts_anew_at_a_gap_unless_it_was_in_sync_since() {
         test.core.doubt();
         _ = test.metadata(&registration(2, 3, 7, &isr));
         _ = test.metadata(&registration(3, 4, 8, &[2, 3]));
-        let (_, fetch) = test.run(|core, context| core.next_fetch(context)).expect("3 leads");
-        let batches = Some(FetchedBatches { first_offset: 11, newest_epoch: 3, has_gap: false });
-        let answer = FetchAnswer::Records { batches, high_watermark: 12, log_start_offset: 0 };
-        assert_eq!(test.run(|core, context| core.on_fetch_answer(&fetch, &answer, |_| None, context)).0, expected);
+        assert_eq!(test.answer_next(records(Some(11), 0)), Some(expected));
     }
 }
 
@@ -309,21 +329,44 @@ fn a_follower_fetches_from_its_log_end_and_follows_the_leaders_bounds() {
     _ = test.metadata(&registration(2, 3, 7, &[1, 2]));
     let (leader, fetch) = test.run(|core, context| core.next_fetch(context)).expect("2 leads");
     assert_eq!((leader, fetch.leader_epoch, fetch.fetch_offset, fetch.last_fetched_epoch), (2, 3, 10, 1));
-    let records = |first_offset: Option<Offset>| {
-        let batches = first_offset.map(|first_offset| FetchedBatches { first_offset, newest_epoch: 3, has_gap: false });
-        FetchAnswer::Records { batches, high_watermark: 12, log_start_offset: 3 }
-    };
-    let answer = |test: &mut Test, fetch: &FollowerFetch, answer: &FetchAnswer| {
-        test.run(|core, context| core.on_fetch_answer(fetch, answer, |_| None, context))
-    };
-    let (action, effects) = answer(&mut test, &fetch, &records(None));
-    assert_eq!((action, effects.high_watermark, effects.log_start_offset), (FollowerAction::None, Some(10), Some(3)));
-    assert_eq!(answer(&mut test, &fetch, &records(Some(10))).0, FollowerAction::Append);
+    let (action, effects) = test.answer(fetch.position(), records(None, 3));
+    assert_eq!(
+        (action, effects.high_watermark, effects.log_start_offset),
+        (Some(FollowerAction::None), Some(10), Some(3))
+    );
+    assert_eq!(test.answer_next(records(Some(10), 3)), Some(FollowerAction::Append));
     assert_eq!(test.run(|core, context| core.on_log(log(15, 5), context)).high_watermark, Some(12));
-    assert_eq!(answer(&mut test, &fetch, &records(Some(10))).0, FollowerAction::None, "the log has moved on");
-    _ = test.metadata(&registration(3, 4, 8, &[1, 3]));
-    let old = FollowerFetch { fetch_offset: 15, ..fetch };
-    assert_eq!(answer(&mut test, &old, &records(Some(15))).0, FollowerAction::None, "it answers another leader epoch");
+}
+
+/// A new replica emptied its log, took the row for its former log end as the answer for offset 0, and joined with a hole.
+#[test]
+fn a_row_for_another_position_changes_nothing() {
+    let mut test = Test::new(i64::MAX);
+    _ = test.metadata(&registration(2, 3, 7, &[2, 3]));
+    let (present, before) = (test.position(), test.core.clone());
+    let answers = [
+        FetchAnswer::Records {
+            batches: None,
+            high_watermark: 12,
+            log_start_offset: 3,
+            gap_end: 0,
+            cleaned_everywhere: 9,
+        },
+        records(Some(20), 0),
+        FetchAnswer::Diverging(EpochEndOffset { leader_epoch: 1, end_offset: 2 }),
+        FetchAnswer::OutOfRange { log_start_offset: 40, log_end_offset: 50 },
+    ];
+    for read_for in [
+        FetchPosition { fetch_offset: 20, ..present },
+        FetchPosition { fetch_offset: 5, ..present },
+        FetchPosition { last_fetched_epoch: 2, ..present },
+        FetchPosition { leader_epoch: 2, ..present },
+    ] {
+        for answer in answers {
+            assert_eq!(test.answer(read_for, answer), (None, Effects::default()), "{read_for:?}, {answer:?}");
+        }
+    }
+    assert_eq!(test.core, before);
 }
 
 #[test]
@@ -431,7 +474,14 @@ fn tombstones_wait_until_every_replica_has_compacted_them() {
     assert_eq!(report(&mut test, 3, 0), 0, "an emptied replica may copy records before their marker");
 
     _ = test.metadata(&registration(2, 4, 8, &[1, 2]));
-    test.core.on_cleaned_everywhere(9);
+    let answer = FetchAnswer::Records {
+        batches: None,
+        high_watermark: 10,
+        log_start_offset: 0,
+        gap_end: 0,
+        cleaned_everywhere: 9,
+    };
+    test.answer_next(answer);
     assert_eq!(test.core.published().cleaned_everywhere, 9);
     _ = test.run(|core, context| core.on_log(log(6, 6), context));
     assert_eq!(test.core.published().cleaned_everywhere, 6, "other records take the place of truncated ones");

@@ -187,9 +187,12 @@ impl FollowerSession {
         keys.iter().filter_map(waiting).collect()
     }
 
-    /// The follower has its answer for a partition.
-    pub fn end_wait(&self, partition: &Partition) {
-        self.state.lock().take(&key_of(partition));
+    /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.
+    pub fn end_wait(&self, answered: &Waiting) {
+        let (mut state, key) = (self.state.lock(), key_of(&answered.partition));
+        if state.waiting.get(&key).is_some_and(|(_, fetch, _)| *fetch == answered.fetch) {
+            state.take(&key);
+        }
     }
 
     /// Waits until something is ready or a newer request has come. Cancel-safe.

@@ -4,20 +4,20 @@
 //! If a position changes while a request waits at the leader, a second request is sent, and the leader answers the first.
 //! Source: `AbstractFetcherThread`, `ReplicaFetcherThread`.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_net::PeerStream;
-use milena_partition::FollowerFetch;
-use milena_protocol::Offset;
+use milena_partition::FetchPosition;
 use milena_protocol::fetch_request::{Lane, Replica};
+use milena_storage::planted::{self, Bug};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{self, Answer, Asked, Limits, Row, Session};
+use super::questions::Questions;
 use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
@@ -45,17 +45,6 @@ pub(super) struct Fetcher {
     pub(super) followed: Arc<Followed>,
 }
 
-/// The fetch of one partition.
-struct Question {
-    key: Key,
-    /// Weak, because the partition may be deleted before the answer arrives.
-    partition: Weak<Partition>,
-    fetch: FollowerFetch,
-    high_watermark: Offset,
-    /// Whether consumers read from this broker.
-    has_readers: bool,
-}
-
 /// A connection to the leader, with its unanswered fetches.
 struct Connection {
     stream: PeerStream,
@@ -64,7 +53,7 @@ struct Connection {
     /// Requests without an answer.
     under_way: usize,
     /// Partitions that the leader has not answered yet.
-    asked: BTreeMap<Key, Question>,
+    asked: Questions,
     /// How long the leader may be silent while a request is in flight.
     answer_timeout: Duration,
 }
@@ -124,7 +113,10 @@ impl Fetcher {
                     pause = PAUSE_MIN;
                     self.node.departed.remove(self.leader);
                     self.brokers.unreachable_leaders.lock().remove(&self.leader);
-                    let Err(error) = self.follow(connection).await else { continue };
+                    let Err(error) = self.follow(connection).await else {
+                        sleep(PAUSE_MIN).await;
+                        continue;
+                    };
                     if !self.followed.is_empty() {
                         self.node.departed.add(self.leader);
                     }
@@ -151,7 +143,8 @@ impl Fetcher {
         Duration::from_millis(self.node.settings().replica_fetch_backoff_ms.max(1) as u64)
     }
 
-    /// Fetches until the connection fails. Returns `Ok` when the SASL session needs a new connection.
+    /// Fetches until the connection fails. Returns `Ok` when the SASL session needs a new connection, or when rows in flight
+    /// could be taken for answers to later fetches.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.ask_all();
         let (mut refused, mut throttled) = (Refused::default(), Throttled::default());
@@ -177,14 +170,8 @@ impl Fetcher {
             tokio::select! {
                 biased;
                 rows = connection.answer(), if connection.under_way > 0 => {
-                    for row in rows? {
-                        let Some((partition, fetch)) = connection.answered(&row) else { continue };
-                        if self.take_over(&partition, &fetch, &row.answer, refused.count(&row.key)).await {
-                            refused.served(&row.key);
-                            again.push(partition);
-                        } else {
-                            refused.add(row.key, self.backoff(), Instant::now());
-                        }
+                    if !self.take_rows(rows?, &mut connection.asked, &mut refused, &mut again).await {
+                        return Ok(());
                     }
                     throttled.on_answer();
                 }
@@ -202,6 +189,39 @@ impl Fetcher {
         }
     }
 
+    /// Passes the rows of an answer to their partitions, and adds those that may fetch at once to `again`. Returns false if the
+    /// connection must end: a leader of an earlier release may still send rows for a log that has been cut.
+    async fn take_rows(
+        &self,
+        rows: Vec<Row>,
+        asked: &mut Questions,
+        refused: &mut Refused,
+        again: &mut Vec<Arc<Partition>>,
+    ) -> bool {
+        let mut may_go_on = true;
+        for row in rows {
+            let Some((partition, read_for)) = asked.answered(&row) else { continue };
+            let Some(partition) = partition.upgrade() else { continue };
+            let cuts = partition.reader().cuts();
+            let is_served = self.take_over(&partition, read_for, &row.answer, refused.count(&row.key)).await;
+            if row.read_for.is_none()
+                && partition.reader().was_cut_since(cuts)
+                && !planted::is(Bug::RowAnswersNewestFetch)
+            {
+                asked.remove(&row.key);
+                may_go_on = false;
+            }
+
+            if is_served {
+                refused.served(&row.key);
+                again.push(partition);
+            } else {
+                refused.add(row.key, self.backoff(), Instant::now());
+            }
+        }
+        may_go_on
+    }
+
     /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
     async fn ask_for_due(
         &self,
@@ -216,8 +236,9 @@ impl Fetcher {
             if !reports_compaction {
                 fetch.cleaned = 0;
             }
-            let question = Question::new(&partition, fetch);
-            if leader != self.leader || connection.waits_for(&question) {
+            let (high_watermark, has_readers) = (partition.high_watermark(), partition.has_readers());
+            let question = Asked { key: key_of(&partition), fetch, high_watermark, has_readers };
+            if leader != self.leader || connection.asked.has(&question) {
                 continue;
             }
 
@@ -228,12 +249,13 @@ impl Fetcher {
             } else {
                 continue;
             }
+            connection.asked.add(question, partition.weak());
             questions.push(question);
         }
 
         // The next throttled partitions wait for this answer, so the leader must send it at once.
         let wait_ms = if has_throttled { 0 } else { connection.limits.wait_ms };
-        connection.ask(questions, wait_ms).await?;
+        connection.ask(&questions, wait_ms).await?;
         if has_throttled {
             throttled.on_request(connection.under_way);
         }
@@ -265,11 +287,12 @@ impl Fetcher {
             session: Session::new(replica, NO_SESSION, INITIAL_EPOCH)?,
             limits: Limits {
                 wait_ms,
-                response_bytes: settings.replica_fetch_response_max_bytes,
+                // For 0, a leader of an earlier release sends not even the first batch.
+                response_bytes: settings.replica_fetch_response_max_bytes.max(1),
                 partition_bytes: settings.replica_fetch_max_bytes,
             },
             under_way: 0,
-            asked: BTreeMap::new(),
+            asked: Questions::default(),
             answer_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
         };
         connection.open().await?;
@@ -278,12 +301,12 @@ impl Fetcher {
 
     /// Passes an answer to its partition. Returns false if the next fetch must wait.
     /// `failures` is the number of the partition's failed fetches in a row.
-    async fn take_over(&self, partition: &Partition, fetch: &FollowerFetch, answer: &Answer, failures: u32) -> bool {
+    async fn take_over(&self, partition: &Partition, read_for: FetchPosition, answer: &Answer, failures: u32) -> bool {
         let name = &partition.topic_partition;
         let answer = match *answer {
-            Answer::Records { ref records, high_watermark, log_start_offset, cleaned_everywhere } => {
+            Answer::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
                 self.node.replication_quotas.follower.record(name, records.len(), self.node.clock.monotonic());
-                LeadersAnswer::Records { records, high_watermark, log_start_offset, cleaned_everywhere }
+                LeadersAnswer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
             }
             Answer::Other(answer) => LeadersAnswer::Other(answer),
             Answer::Refused(error) => {
@@ -295,13 +318,13 @@ impl Fetcher {
             }
         };
         let write_checkpoints = || self.node.replicas.write_bounds(partition);
-        match partition.on_fetch_answer(fetch, answer, self.node.now(), write_checkpoints).await {
+        match partition.on_fetch_answer(read_for, answer, self.node.now(), write_checkpoints).await {
             Ok(is_useful) => {
                 if !is_useful && failures == USELESS_ANSWERS_MAX {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
                         "{name} makes no progress: the log of broker {} does not continue this one, which ends at offset {} in leader epoch {}",
-                        self.leader, fetch.fetch_offset, fetch.last_fetched_epoch
+                        self.leader, read_for.fetch_offset, read_for.last_fetched_epoch
                     );
                 }
                 is_useful
@@ -321,18 +344,6 @@ impl Fetcher {
     }
 }
 
-impl Question {
-    fn new(partition: &Partition, fetch: FollowerFetch) -> Self {
-        Self {
-            key: key_of(partition),
-            partition: partition.weak(),
-            fetch,
-            high_watermark: partition.high_watermark(),
-            has_readers: partition.has_readers(),
-        }
-    }
-}
-
 impl Connection {
     /// Opens the fetch session. The leader answers this empty request at once with the session's id.
     async fn open(&mut self) -> io::Result<()> {
@@ -345,25 +356,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether the same fetch is already in flight.
-    fn waits_for(&self, question: &Question) -> bool {
-        let asked = self.asked.get(&question.key);
-        asked.is_some_and(|asked| asked.fetch == question.fetch && asked.has_readers >= question.has_readers)
-    }
-
     /// Sends the questions. Without any, sends an empty request if no other waits for the unanswered partitions.
-    async fn ask(&mut self, questions: Vec<Question>, wait_ms: i32) -> io::Result<()> {
+    async fn ask(&mut self, questions: &[Asked], wait_ms: i32) -> io::Result<()> {
         let waits_on = self.under_way == 0 && !self.asked.is_empty();
         if questions.is_empty() && !waits_on {
             return Ok(());
         }
-        let mut asked = Vec::with_capacity(questions.len());
-        for question in questions {
-            let Question { key, fetch, high_watermark, has_readers, .. } = question;
-            asked.push(Asked { key, fetch, high_watermark, has_readers });
-            self.asked.insert(key, question);
-        }
-        self.send(&asked, wait_ms).await
+        self.send(questions, wait_ms).await
     }
 
     async fn send(&mut self, asked: &[Asked], wait_ms: i32) -> io::Result<()> {
@@ -383,18 +382,5 @@ impl Connection {
         let frame = received?.ok_or(io::ErrorKind::UnexpectedEof)?;
         self.under_way -= 1;
         messages::answer(&frame)
-    }
-
-    /// The fetch that a row answers. `None` if the partition is gone or has another leader epoch now.
-    fn answered(&mut self, row: &Row) -> Option<(Arc<Partition>, FollowerFetch)> {
-        let Entry::Occupied(asked) = self.asked.entry(row.key) else { return None };
-        let (partition, fetch) = (asked.get().partition.upgrade(), asked.get().fetch);
-        if fetch.leader_epoch != row.leader_epoch {
-            return None;
-        }
-        if !row.keeps_waiting {
-            asked.remove();
-        }
-        Some((partition?, fetch))
     }
 }

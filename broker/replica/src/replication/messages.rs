@@ -1,9 +1,9 @@
 //! Fetch (key 1, version 18) as followers send it and leaders answer it.
 //!
-//! Between our brokers an answer says a little more than Kafka's: every row names the leader epoch in which it was asked for,
-//! and a row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high watermark). A request
-//! says which partitions have readers at the follower, and proves that it comes from that broker. Both say how far
-//! replicas have compacted. A row with only offsets says that the follower need not name its partition again.
+//! Between our brokers an answer says a little more than Kafka's: every row names the position that it was read for, and where a gap
+//! before its records ends. A row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high
+//! watermark). A request says which partitions have readers at the follower, and proves that it comes from that broker. Both say
+//! how far replicas have compacted. A row with only offsets says that the follower need not name its partition again.
 
 use std::io;
 use std::sync::Arc;
@@ -11,12 +11,13 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use milena_partition::{FetchAnswer, FollowerFetch};
+use milena_partition::{FetchAnswer, FetchPosition, FollowerFetch};
 use milena_protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, Replica};
-use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, KEEPS_WAITING};
+use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, GAP_END, KEEPS_WAITING, READ_FOR};
 use milena_protocol::wire::{Encoding, Reader, WireError};
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
+use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use crate::brokers;
@@ -108,6 +109,8 @@ pub(super) struct Row {
     pub(super) key: Key,
     /// The leader epoch in which it was asked for.
     pub(super) leader_epoch: LeaderEpoch,
+    /// The position that it was read for. A leader of an earlier release does not say it.
+    pub(super) read_for: Option<FetchPosition>,
     /// Whether the leader still holds the question.
     pub(super) keeps_waiting: bool,
     pub(super) answer: Answer,
@@ -115,7 +118,13 @@ pub(super) struct Row {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Answer {
-    Records { records: Bytes, high_watermark: Offset, log_start_offset: Offset, cleaned_everywhere: Offset },
+    Records {
+        records: Bytes,
+        high_watermark: Offset,
+        log_start_offset: Offset,
+        gap_end: Offset,
+        cleaned_everywhere: Offset,
+    },
     Other(FetchAnswer),
     Refused(ResponseError),
 }
@@ -153,26 +162,36 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
     let records = frame.slice_ref(body.take(record_bytes as usize)?);
 
     let (mut diverging, mut leader_epoch, mut cleaned_everywhere, mut keeps_waiting) = (None, -1, 0, false);
+    let (mut position, mut gap_end) = (None, 0);
     body.tagged_fields(|tag, field| {
         match tag {
             0 => diverging = Some(EpochEndOffset { leader_epoch: field.int32()?, end_offset: field.int64()? }),
             1 => (_, leader_epoch) = (field.int32()?, field.int32()?),
             CLEANED_EVERYWHERE => cleaned_everywhere = field.int64()?,
             KEEPS_WAITING => keeps_waiting = true,
+            READ_FOR if !planted::is(Bug::RowAnswersNewestFetch) => position = Some((field.int32()?, field.int64()?)),
+            GAP_END => gap_end = field.int64()?,
             _ => {}
         }
         Ok(())
     })?;
 
+    let read_for = position.map(|(last_fetched_epoch, fetch_offset)| FetchPosition {
+        leader_epoch,
+        fetch_offset,
+        last_fetched_epoch,
+    });
+    // A leader of an earlier release does not name its gaps either.
+    let gap_end = if read_for.is_some() { gap_end } else { Offset::MAX };
     let answer = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
         (Some(ResponseError::OffsetOutOfRange), _) => {
             Answer::Other(FetchAnswer::OutOfRange { log_start_offset, log_end_offset: high_watermark })
         }
         (Some(error), _) => Answer::Refused(error),
         (None, Some(end)) => Answer::Other(FetchAnswer::Diverging(end)),
-        (None, None) => Answer::Records { records, high_watermark, log_start_offset, cleaned_everywhere },
+        (None, None) => Answer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere },
     };
-    Ok(Row { key: (topic, index), leader_epoch, keeps_waiting, answer })
+    Ok(Row { key: (topic, index), leader_epoch, read_for, keeps_waiting, answer })
 }
 
 #[cfg(test)]
@@ -203,11 +222,15 @@ mod tests {
             current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: 2 }),
             cleaned_everywhere: 6,
             keeps_waiting: true,
+            read_for: Some(Diverging { epoch: 1, end_offset: 5 }),
+            gap_end: 8,
             records: vec![Chunk::Bytes(records.clone())],
             ..row(0)
         });
-        let expected = Answer::Records { records, high_watermark: 9, log_start_offset: 4, cleaned_everywhere: 6 };
-        let expected = Row { key: (7, 3), leader_epoch: 2, keeps_waiting: true, answer: expected };
+        let expected =
+            Answer::Records { records, high_watermark: 9, log_start_offset: 4, gap_end: 8, cleaned_everywhere: 6 };
+        let read_for = Some(FetchPosition { leader_epoch: 2, fetch_offset: 5, last_fetched_epoch: 1 });
+        let expected = Row { key: (7, 3), leader_epoch: 2, read_for, keeps_waiting: true, answer: expected };
         assert_eq!(answer(&frame).unwrap(), (5, vec![expected]));
         assert!((0..frame.len() - 1).all(|end| answer(&frame.slice(..end)).is_err()));
     }
@@ -215,9 +238,16 @@ mod tests {
     #[test]
     fn a_row_is_told_by_its_error_and_its_diverging_epoch() {
         let answer_of = |row| answer(&frame(row)).unwrap().1.remove(0).answer;
-        let records =
-            Answer::Records { records: Bytes::new(), high_watermark: 9, log_start_offset: 4, cleaned_everywhere: 0 };
-        assert_eq!(answer_of(row(0)), records);
+        let records = |gap_end| Answer::Records {
+            records: Bytes::new(),
+            high_watermark: 9,
+            log_start_offset: 4,
+            gap_end,
+            cleaned_everywhere: 0,
+        };
+        let read_for = Some(Diverging { epoch: 1, end_offset: 5 });
+        assert_eq!(answer_of(PartitionResponse { read_for, ..row(0) }), records(0));
+        assert_eq!(answer_of(row(0)), records(Offset::MAX), "an earlier release may have any gap");
         let diverging = PartitionResponse { diverging_epoch: Some(Diverging { epoch: 2, end_offset: 6 }), ..row(0) };
         let end = EpochEndOffset { leader_epoch: 2, end_offset: 6 };
         assert_eq!(answer_of(diverging), Answer::Other(FetchAnswer::Diverging(end)));

@@ -12,6 +12,7 @@ mod fetcher;
 mod in_sync;
 mod lanes;
 mod messages;
+mod questions;
 mod throttled;
 
 use std::collections::BTreeMap;

@@ -1,7 +1,6 @@
 //! A broker as a follower: one fetch after the other.
 
-use milena_partition::{FetchAnswer, FetchedBatches, FollowerAction, FollowerFetch};
-use milena_protocol::Offset;
+use milena_partition::{FetchAnswer, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
 use milena_storage::Replicated;
 
 use super::Process;
@@ -43,7 +42,6 @@ impl Process {
         fetch: &FollowerFetch,
         mut answer: FetchAnswer,
         records: Payload,
-        cleaned_everywhere: Offset,
         contents: &mut Contents,
         world: &mut World,
     ) {
@@ -53,22 +51,23 @@ impl Process {
         if let FetchAnswer::Records { batches, .. } = &mut answer {
             *batches = FetchedBatches::of(&replicated);
             self.forgets_epoch = batches.is_none() && world.has(Planted::ForgetLastFetchedEpoch);
-            self.core.on_cleaned_everywhere(cleaned_everywhere);
         }
-        let action = self.run(world, |core, log, context| {
+        let opened = self.run(world, |core, log, context| {
             let reader = log.reader();
-            core.on_fetch_answer(fetch, &answer, |epoch| reader.end_offset_for_epoch(epoch), context)
+            let row = FetchRow::new(fetch.position(), answer, &bytes);
+            core.on_fetch_answer(row, |epoch| reader.end_offset_for_epoch(epoch), context)
         });
+        let Some((action, bytes)) = opened else { return };
         if world.profile.is_tiered && self.restarts_from_tier(action, contents, world) {
             return;
         }
         match action {
             FollowerAction::None if self.forgets_epoch => self.on_log_changed(world),
             FollowerAction::None => {}
-            FollowerAction::Append => self.append_as_follower(&bytes, contents, world),
+            FollowerAction::Append => self.append_as_follower(bytes, contents, world),
             FollowerAction::StartAtAndAppend(offset) => {
                 self.start_at(offset, contents, world);
-                self.append_as_follower(&bytes, contents, world);
+                self.append_as_follower(bytes, contents, world);
             }
             FollowerAction::TruncateTo(offset) => self.truncate(offset, contents, world),
             FollowerAction::StartAt(offset) => self.start_at(offset, contents, world),

@@ -217,9 +217,16 @@ impl Process {
         let log_start_offset = self.log.log_start_offset();
         let (answer, records) = match checked {
             Ok(ReadPosition::Agrees) => {
-                let high_watermark = self.core.published().high_watermark;
-                let records = self.read(fetch.fetch_offset, self.log.log_end_offset(), world);
-                (Ok(FetchAnswer::Records { batches: None, high_watermark, log_start_offset }), records)
+                let Published { high_watermark, cleaned_everywhere, .. } = self.core.published();
+                let (records, gap_end) = self.read(fetch.fetch_offset, self.log.log_end_offset(), world);
+                let answer = FetchAnswer::Records {
+                    batches: None,
+                    high_watermark,
+                    log_start_offset,
+                    gap_end,
+                    cleaned_everywhere,
+                };
+                (Ok(answer), records)
             }
             Ok(ReadPosition::Diverges(end)) => {
                 world.history.note_divergence(fetch.fetch_offset, log_start_offset);
@@ -231,19 +238,20 @@ impl Process {
             }
             Err(refusal) => (Err(refusal), Payload::Nothing),
         };
-        let cleaned = self.core.published().cleaned_everywhere;
-        let answer = Message::FetchAnswer { fetch: *fetch, answer, records, cleaned };
+        let answer = Message::FetchAnswer { fetch: *fetch, answer, records };
         world.send(Address::Broker(self.id), from, connection, answer);
     }
 
-    fn read(&self, offset: Offset, upper_bound: Offset, world: &mut World) -> Payload {
+    /// The batches from `offset` on, and the offset of the first one.
+    fn read(&self, offset: Offset, upper_bound: Offset, world: &mut World) -> (Payload, Offset) {
         let max_bytes = world.random.random_range(100..2_000);
         let plan = self.log.reader().read(offset, max_bytes, upper_bound, true).expect("the offset is in range");
-        match plan.range {
+        let records = match plan.range {
             None => Payload::Nothing,
             Some(range) if world.random.random_bool(0.5) => Payload::OnDisk(range),
             Some(range) => Payload::Copied(Payload::OnDisk(range).arrive().expect("the log has these bytes")),
-        }
+        };
+        (records, plan.first_batch_offset)
     }
 
     pub(super) fn on_read(
@@ -283,7 +291,8 @@ impl Process {
         match position {
             ReadPosition::Diverges(end) => answer.diverges_at = Some(end.end_offset),
             ReadPosition::Agrees => {
-                answer.records = Bytes(self.read(offset, published.high_watermark, world).arrive().unwrap_or_default());
+                answer.records =
+                    Bytes(self.read(offset, published.high_watermark, world).0.arrive().unwrap_or_default());
             }
         }
         Ok(answer)

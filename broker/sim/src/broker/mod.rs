@@ -248,10 +248,10 @@ impl Broker {
             Message::Fetch { fetch, high_watermark } => {
                 process.on_fetch(from, connection, &fetch, high_watermark, world);
             }
-            Message::FetchAnswer { fetch, answer, records, cleaned } if process.takes_answer(connection, &fetch) => {
+            Message::FetchAnswer { fetch, answer, records } if process.takes_answer(connection, &fetch) => {
                 // A refusal ends when newer metadata arrives here or there.
                 let Ok(answer) = answer else { return };
-                process.on_fetch_answer(&fetch, answer, records, cleaned, contents, world);
+                process.on_fetch_answer(&fetch, answer, records, contents, world);
             }
             Message::Produce { batch, acks, records } => {
                 process.on_produce(from, connection, batch, acks, &records.0, contents, world);

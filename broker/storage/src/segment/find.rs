@@ -136,7 +136,8 @@ impl Segment {
             };
             match found {
                 Some((position, header)) if header.last_offset() >= target => {
-                    return Ok(Some(BatchPosition { position, size: header.size_in_bytes() as u64 }));
+                    let size = header.size_in_bytes() as u64;
+                    return Ok(Some(BatchPosition { base_offset: header.base_offset, position, size }));
                 }
                 Some(_) => {}
                 None => return Ok(None),

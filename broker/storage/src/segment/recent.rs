@@ -23,6 +23,7 @@ pub(super) struct Recent {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecentBatch {
+    pub(super) base_offset: Offset,
     pub(super) last_offset: Offset,
     pub(super) position: u32,
     pub(super) size: u32,
@@ -52,9 +53,9 @@ pub(super) enum RecentFind {
 }
 
 impl Recent {
-    pub(super) fn push(&mut self, base_offset: Offset, batch: RecentBatch) {
+    pub(super) fn push(&mut self, batch: RecentBatch) {
         if self.batches.is_empty() {
-            self.first_offset = base_offset;
+            self.first_offset = batch.base_offset;
         } else if self.batches.len() == RECENT_BATCHES_MAX
             && let Some(oldest) = self.batches.pop_front()
         {
@@ -68,8 +69,8 @@ impl Recent {
             return RecentFind::Unknown;
         }
         match self.batches.get(self.batches.partition_point(|batch| batch.last_offset < target)) {
-            Some(batch) => {
-                RecentFind::At(BatchPosition { position: u64::from(batch.position), size: u64::from(batch.size) })
+            Some(&RecentBatch { base_offset, position, size, .. }) => {
+                RecentFind::At(BatchPosition { base_offset, position: u64::from(position), size: u64::from(size) })
             }
             None => RecentFind::Behind,
         }

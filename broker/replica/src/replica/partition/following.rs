@@ -1,6 +1,6 @@
 //! What a follower of a partition asks its leader for, and what an answer does to its log.
 
-use milena_partition::{FetchAnswer, FetchedBatches, FollowerAction, FollowerFetch};
+use milena_partition::{FetchAnswer, FetchPosition, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::{AppendError, Log, Replicated, StorageError};
 
@@ -17,6 +17,8 @@ pub enum LeadersAnswer<'a> {
         high_watermark: Offset,
         /// The leader's first offset.
         log_start_offset: Offset,
+        /// The leader's log has no batch from the fetch offset up to this one.
+        gap_end: Offset,
         /// Every replica has compacted everything below.
         cleaned_everywhere: Offset,
     },
@@ -54,14 +56,15 @@ impl Partition {
         self.host.following.ask(self);
     }
 
-    /// The leader has answered `fetch`. `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer
-    /// was of no use, so that the same fetch would get it again.
+    /// The leader has sent an answer that it read for the position `read_for`. It is dropped unless this log ends there.
+    /// `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer was of no use, and the next fetch would
+    /// get it again.
     ///
     /// # Errors
     /// Nothing was appended: the records are damaged, or the disk refuses them.
     pub async fn on_fetch_answer(
         &self,
-        fetch: &FollowerFetch,
+        read_for: FetchPosition,
         answer: LeadersAnswer<'_>,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
@@ -70,28 +73,37 @@ impl Partition {
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
         let (answer, batches) = match answer {
             LeadersAnswer::Other(answer) => (answer, None),
-            LeadersAnswer::Records { records, high_watermark, log_start_offset: leaders_start, cleaned_everywhere } => {
-                let log_start_offset = self.start_to_follow(leaders_start, fetch)?;
+            LeadersAnswer::Records {
+                records,
+                high_watermark,
+                log_start_offset: leaders_start,
+                gap_end,
+                cleaned_everywhere,
+            } => {
+                let log_start_offset = self.start_to_follow(leaders_start, read_for.fetch_offset)?;
                 holds_start = log_start_offset < leaders_start;
-                if cleaned_everywhere != self.published.borrow().cleaned_everywhere {
-                    self.core.lock().on_cleaned_everywhere(cleaned_everywhere);
-                }
                 let replicated = self.checks.run(|| Replicated::new(records)).map_err(AppendError::from)?;
                 let batches = FetchedBatches::of(&replicated);
-                (FetchAnswer::Records { batches, high_watermark, log_start_offset }, Some(replicated))
+                let answer =
+                    FetchAnswer::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
+                (answer, Some(replicated))
             }
         };
+        let has_only_offsets = matches!(answer, FetchAnswer::Records { batches: None, .. });
+        let row = FetchRow::new(read_for, answer, batches);
+
         let mut log = self.lock().await;
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
-        let mut action = FollowerAction::None;
+        let mut opened = None;
         self.decide(&mut log, |core, context| {
             let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);
-            let (wanted, effects) = core.on_fetch_answer(fetch, &answer, epoch_end, context);
-            action = wanted;
+            let effects;
+            (opened, effects) = core.on_fetch_answer(row, epoch_end, context);
             effects
         });
+        let Some((action, batches)) = opened else { return Ok(true) };
         if let Some(restart) = self.restart_instead_of(action)? {
             let restart = |log: &mut Log| self.restart(log, restart, now, write_checkpoints);
             crate::env::blocking(|| self.lend(&mut log, restart)).map_err(PartitionError::from)?;
@@ -101,7 +113,7 @@ impl Partition {
         let changed = match action {
             // The leader answers at once until this log starts where its own does.
             FollowerAction::None if holds_start => return Err(Refusal::OffsetNotAvailable.into()),
-            FollowerAction::None => return Ok(matches!(answer, FetchAnswer::Records { batches: None, .. })),
+            FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
             FollowerAction::TruncateTo(offset) => {
                 let end = self.reader.log_end_offset();

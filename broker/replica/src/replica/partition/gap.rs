@@ -51,11 +51,11 @@ impl Partition {
     pub(super) fn start_to_follow(
         &self,
         leaders_start: Offset,
-        fetch: &FollowerFetch,
+        fetch_offset: Offset,
     ) -> Result<Offset, PartitionError> {
-        let end = self.tier().map(|tier| tier.end().max(fetch.log_start_offset));
+        let end = self.tier().map(|tier| tier.end().max(self.reader.log_start_offset()));
         match end.filter(|end| *end < leaders_start) {
-            Some(_) if leaders_start >= fetch.fetch_offset => Err(Refusal::OffsetNotAvailable.into()),
+            Some(_) if leaders_start >= fetch_offset => Err(Refusal::OffsetNotAvailable.into()),
             end => Ok(end.unwrap_or(leaders_start)),
         }
     }

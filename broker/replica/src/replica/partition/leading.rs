@@ -97,7 +97,8 @@ impl Partition {
 
         let cuts = self.reader.cuts();
         let plan = self.seek(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
-        Ok(Fetched { found: Self::found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
+        let gap_end = if plan.first_batch_offset > fetch.fetch_offset { plan.first_batch_offset } else { 0 };
+        Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
     }
 
     /// Time has passed: followers that fell behind leave the in-sync replicas.

@@ -56,6 +56,8 @@ pub struct Fetched {
     pub aborted: Option<Vec<AbortedTransaction>>,
     /// Whether this broker follows another one.
     pub is_followed: bool,
+    /// For followers: the log has no batch from the fetch offset up to this one. 0 without such a gap.
+    pub gap_end: Offset,
     /// What the reader gets.
     pub found: Found,
 }
@@ -115,6 +117,7 @@ impl Fetched {
             log_start_offset: bounds.log_start_offset,
             aborted: None,
             is_followed: published.followed_leader().is_some(),
+            gap_end: 0,
             found: Found::Nothing,
         }
     }

@@ -51,20 +51,24 @@ struct Row {
 }
 
 impl Row {
-    /// `leader_epoch` is that of the question: the follower may have asked again in another one.
-    fn new(topic_id: Uuid, index: i32, leader_epoch: i32, error_code: i16) -> Self {
-        let current_leader = Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch });
-        Self { topic_id, response: PartitionResponse { current_leader, ..PartitionResponse::new(index, error_code) } }
+    /// The row names the position of `fetch`: the follower may have asked for another one meanwhile.
+    fn new(topic_id: Uuid, index: i32, fetch: &FollowerFetch, error_code: i16) -> Self {
+        let response = PartitionResponse {
+            current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: fetch.leader_epoch }),
+            read_for: Some(EpochEndOffset { epoch: fetch.last_fetched_epoch, end_offset: fetch.fetch_offset }),
+            ..PartitionResponse::new(index, error_code)
+        };
+        Self { topic_id, response }
     }
 
-    fn refused(partition: &Partition, leader_epoch: i32, error: &PartitionError) -> Self {
-        let row = |code| Self::new(partition.topic_id, partition.topic_partition.partition, leader_epoch, code);
+    fn refused(partition: &Partition, fetch: &FollowerFetch, error: &PartitionError) -> Self {
+        let row = |code| Self::new(partition.topic_id, partition.topic_partition.partition, fetch, code);
         if !matches!(error, PartitionError::Refused(Refusal::OffsetOutOfRange)) {
             return row(code_of(error).code());
         }
         let (start, end) = (partition.reader().log_start_offset(), partition.reader().log_end_offset());
         // The follower truncates to these bounds. They must not be those of a log that follows another leader by now.
-        if let Err(error) = partition.check_leader(leader_epoch) {
+        if let Err(error) = partition.check_leader(fetch.leader_epoch) {
             return row(code_of(&error).code());
         }
         let mut row = row(code_of(error).code());
@@ -120,7 +124,7 @@ async fn ask(
     let FetchPartition { index, max_bytes, has_readers, .. } = *asked;
     let partition = match node.replicas.get(topic_id, index) {
         Ok(partition) => partition,
-        Err(refusal) => return Some(Row::new(topic_id, index, fetch.leader_epoch, code_of_refusal(refusal).code())),
+        Err(refusal) => return Some(Row::new(topic_id, index, &fetch, code_of_refusal(refusal).code())),
     };
     partition.count(Counted::FetchRequests, 1);
     match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
@@ -129,11 +133,11 @@ async fn ask(
             None
         }
         Ok(ReadPosition::Diverges(end)) => {
-            let mut row = Row::new(topic_id, index, fetch.leader_epoch, 0);
+            let mut row = Row::new(topic_id, index, &fetch, 0);
             row.response.diverging_epoch = Some(EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
             Some(row)
         }
-        Err(error) => Some(Row::refused(&partition, fetch.leader_epoch, &error)),
+        Err(error) => Some(Row::refused(&partition, &fetch, &error)),
     }
 }
 
@@ -146,7 +150,8 @@ async fn gather(
     max_bytes: i32,
     deadline: Instant,
 ) -> Vec<Row> {
-    let mut left = max_bytes.max(0) as usize;
+    // The first batch comes whatever the limit is (KIP-74).
+    let mut left = max_bytes.max(1) as usize;
     session.recall(Instant::now());
     loop {
         while left > 0
@@ -171,7 +176,7 @@ async fn gather(
         let mut row = read(node, &waiting, 0, false).await;
         row.response.keeps_waiting = session.keeps_waiting && row.response.error_code == 0;
         if !row.response.keeps_waiting {
-            session.end_wait(&waiting.partition);
+            session.end_wait(&waiting);
         }
         rows.push(row);
     }
@@ -190,12 +195,13 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
     let max_bytes = left.min((*max_bytes).max(0) as usize);
     let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
         Ok(fetched) => fetched,
-        Err(error) => return Row::refused(partition, fetch.leader_epoch, &error),
+        Err(error) => return Row::refused(partition, fetch, &error),
     };
-    let mut row = Row::new(partition.topic_id, partition.topic_partition.partition, fetch.leader_epoch, 0);
+    let mut row = Row::new(partition.topic_id, partition.topic_partition.partition, fetch, 0);
     row.response.high_watermark = fetched.high_watermark;
     row.response.last_stable_offset = fetched.last_stable_offset;
     row.response.log_start_offset = fetched.log_start_offset;
+    row.response.gap_end = fetched.gap_end;
     let cleaned_everywhere = partition.published().cleaned_everywhere;
     if cleaned_everywhere > 0 && node.image().features.replicas_report_compaction() {
         row.response.cleaned_everywhere = cleaned_everywhere;
@@ -209,7 +215,7 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
                 row.response.records = vec![chunk];
             }
             Err(error) => {
-                return Row::refused(partition, fetch.leader_epoch, &error);
+                return Row::refused(partition, fetch, &error);
             }
         }
     }

@@ -1,0 +1,40 @@
+//! One row of a leader's answer, sealed with the position that the leader read it for.
+//!
+//! A follower may have several fetches of a partition in flight, and the answer to the first changes its log. So a row opens only
+//! for a log that is still at the row's position.
+
+use milena_protocol::{LeaderEpoch, Offset};
+
+use crate::follower::FetchAnswer;
+
+/// Where a follower's log ends, and which leader it follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchPosition {
+    /// The leader epoch in which it follows.
+    pub leader_epoch: LeaderEpoch,
+    /// Its log end.
+    pub fetch_offset: Offset,
+    /// The newest epoch of its log, -1 if it has none.
+    pub last_fetched_epoch: LeaderEpoch,
+}
+
+/// What a leader answered for one partition, with the batches `B`. Only
+/// [`PartitionCore::on_fetch_answer`](crate::PartitionCore::on_fetch_answer) opens it.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchRow<B> {
+    read_for: FetchPosition,
+    answer: FetchAnswer,
+    batches: B,
+}
+
+impl<B> FetchRow<B> {
+    /// A row that the leader read for the position `read_for`.
+    pub fn new(read_for: FetchPosition, answer: FetchAnswer, batches: B) -> Self {
+        Self { read_for, answer, batches }
+    }
+
+    /// The answer and its batches, if the row was read for a log at `position`.
+    pub(crate) fn open(self, position: FetchPosition) -> Option<(FetchAnswer, B)> {
+        (self.read_for == position).then_some((self.answer, self.batches))
+    }
+}
