@@ -17,6 +17,7 @@ use milena_protocol::control_record::EndTransactionMarker;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use super::answer::Answer;
 use super::elsewhere::{Elsewhere, each};
 use super::producer_ids::ProducerIds;
 use super::runtime::Runtime;
@@ -183,17 +184,9 @@ impl Effects {
             coordinator_epoch,
             partitions,
         };
-        let mut pause = RETRY.0;
-        loop {
-            match self.transactions.ask(transactional_id, request.clone()).await.settled().await {
-                Ok(TransactionReply::Error(error)) => {
-                    tracing::debug!(target: "kafka.coordinator.transaction", "the markers of {transactional_id} concern nobody any more: {error}");
-                    return;
-                }
-                Ok(_) | Err(ResponseError::NotCoordinator) => return,
-                Err(_) => tokio::time::sleep(pause).await,
-            }
-            pause = (pause * 2).min(RETRY.1);
+        let reply = until_applied(|| self.transactions.ask(transactional_id, request.clone())).await;
+        if let Ok(TransactionReply::Error(error)) = reply {
+            tracing::debug!(target: "kafka.coordinator.transaction", "the markers of {transactional_id} concern nobody any more: {error}");
         }
     }
 
@@ -219,6 +212,25 @@ impl Effects {
     }
 }
 
+/// Asks until the coordinator has applied a report, or has moved.
+///
+/// An applied report is never repeated, even if its commit times out. It names only the producer and the coordinator's epoch, so a
+/// second one could complete the producer's next transaction before that has its markers.
+async fn until_applied<T: Send + 'static, F>(ask: impl Fn() -> F) -> Result<T, ResponseError>
+where
+    F: Future<Output = Answer<Result<T, ResponseError>>>,
+{
+    let mut pause = RETRY.0;
+    loop {
+        match ask().await {
+            Answer::Now(Err(error)) if error != ResponseError::NotCoordinator => {}
+            answer => return answer.settled().await,
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(RETRY.1);
+    }
+}
+
 /// `is_known` tells whether this broker's own metadata has the partition.
 fn next_after(written: Result<(), ResponseError>, is_known: bool) -> Next {
     match written {
@@ -236,6 +248,20 @@ fn next_after(written: Result<(), ResponseError>, is_known: bool) -> Next {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_report_is_repeated_only_until_it_is_applied() {
+        let failed = Err::<(), _>(ResponseError::CoordinatorNotAvailable);
+        let asked = std::cell::Cell::new(0);
+        let ask = || {
+            std::future::ready(match asked.replace(asked.get() + 1) {
+                0 | 1 => Answer::Now(failed),
+                2 => Answer::Later(Box::pin(std::future::ready(failed))),
+                _ => Answer::Now(Ok(())),
+            })
+        };
+        assert_eq!((until_applied(ask).await, asked.get()), (failed, 3));
+    }
 
     #[test]
     fn a_marker_is_retried_until_it_is_written_or_not_needed() {
