@@ -5,6 +5,7 @@
 //! question is void then, and the batch is refused. Source: `VerificationStateEntry`, `UnifiedLog.maybeStartTransactionVerification`.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{ProducerEpoch, ProducerId, Timestamp};
@@ -12,6 +13,14 @@ use milena_protocol::types::{ProducerEpoch, ProducerId, Timestamp};
 /// Belongs to one question to a coordinator. Valid until the transaction begins here, or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationGuard(u64);
+
+impl VerificationGuard {
+    /// Differs from all other guards of this process. A truncation makes a log forget its questions, whose answers may still come.
+    fn unique() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
 
 /// Who asks the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +68,6 @@ struct Pending {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Verifications {
     pending: BTreeMap<ProducerId, Pending>,
-    last_guard: u64,
 }
 
 impl Verifications {
@@ -71,16 +79,12 @@ impl Verifications {
         now: Timestamp,
     ) -> VerificationGuard {
         let TransactionalWriter { producer_id, producer_epoch, base_sequence } = writer;
-        let last_guard = &mut self.last_guard;
-        let pending = self.pending.entry(producer_id).or_insert_with(|| {
-            *last_guard += 1;
-            Pending {
-                guard: VerificationGuard(*last_guard),
-                since: now,
-                kind,
-                producer_epoch,
-                lowest_sequence: base_sequence,
-            }
+        let pending = self.pending.entry(producer_id).or_insert_with(|| Pending {
+            guard: VerificationGuard::unique(),
+            since: now,
+            kind,
+            producer_epoch,
+            lowest_sequence: base_sequence,
         });
         if producer_epoch > pending.producer_epoch {
             pending.producer_epoch = producer_epoch;
@@ -123,5 +127,20 @@ impl Verifications {
     /// Forgets questions that led to nothing.
     pub(crate) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.pending.retain(|_, pending| now.saturating_sub(pending.since) < expiration_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A log counted its guards anew after a truncation, so a late answer admitted a batch of the previous transaction.
+    #[test]
+    fn a_guard_from_before_a_truncation_admits_nothing() {
+        let writer = TransactionalWriter { producer_id: 7, producer_epoch: 0, base_sequence: 0 };
+        let before = Verifications::default().begin(writer, Verification::Explicit, 0);
+        let mut truncated = Verifications::default();
+        let after = truncated.begin(writer, Verification::Explicit, 0);
+        assert_eq!([before, after].map(|guard| truncated.admits(7, Some(guard))), [false, true]);
     }
 }
