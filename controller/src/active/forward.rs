@@ -63,9 +63,8 @@ impl Forwarder {
                 () = node.replaced(leader) => Err(SubmitError::OutcomeUnknown),
             };
             match outcome {
-                // Somebody else may lead by now. It may have been decided already: as with Kafka, it is then decided a second time.
-                Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown)
-                    if request.deadline > Instant::now() + TRY_AGAIN =>
+                Err(error)
+                    if may_send_again(&request.operation, &error) && request.deadline > Instant::now() + TRY_AGAIN =>
                 {
                     sleep(TRY_AGAIN).await;
                     // Without a queue the controller has stopped, which the asker notices by itself.
@@ -83,6 +82,18 @@ impl Forwarder {
         if self.under_way.join_next().await.is_none() {
             std::future::pending::<()>().await;
         }
+    }
+}
+
+/// Somebody else may lead by now. The operation may have been decided already: as with Kafka, it is then decided a second time.
+///
+/// A second copy of an AlterPartition could be refused, and the first one accepted after that. So its leader asks again itself, with a
+/// [higher number](crate::overtaken).
+fn may_send_again(operation: &Operation, error: &SubmitError) -> bool {
+    match error {
+        SubmitError::NotController { .. } => true,
+        SubmitError::OutcomeUnknown => !matches!(operation, Operation::AlterPartition { .. }),
+        _ => false,
     }
 }
 
@@ -126,5 +137,21 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
             tracing::debug!("The active controller, node {}, cannot be reached: {reason}", leader.id);
             Err(SubmitError::NotController { leader: Some(leader) })
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_of_the_isr_is_never_under_way_twice_with_one_number() {
+        let change = Operation::AlterPartition { version: 3, request: Default::default() };
+        assert!(!may_send_again(&change, &SubmitError::OutcomeUnknown));
+        assert!(may_send_again(&change, &SubmitError::NotController { leader: None }));
+
+        let heartbeat = Operation::BrokerHeartbeat { version: 1, request: Default::default() };
+        assert!(may_send_again(&heartbeat, &SubmitError::OutcomeUnknown));
+        assert!(!may_send_again(&heartbeat, &SubmitError::TimedOut));
     }
 }
