@@ -31,6 +31,7 @@ mod planted;
 mod questions;
 mod raw;
 mod readable;
+mod reassignments;
 mod recording;
 mod runner;
 mod scenarios;
@@ -135,6 +136,8 @@ enum Task {
     ClusterFaults(cluster_faults::Options),
     /// Three nodes with slow networks and disks keep their controller, and survive a kill.
     Distant(distant::Options),
+    /// Large partitions move between distant nodes, through restarts and elections; no replica may lack a record.
+    Reassignments(reassignments::Options),
     /// Java share consumers keep their promises through the kill of each coordinator and of the partition's leader.
     ShareFailover(share_failover::Options),
     /// Waves of topics, groups and producers come and expire on three nodes; no record may be wrong, and nothing may grow.
@@ -298,6 +301,7 @@ fn run(task: Task) -> Outcome<bool> {
             tiering::store::serve(&tools, Duration::from_millis(latency_ms)).map(|()| true)
         }
         Task::FullCluster { only } => Ok(full_cluster::run(&tools, only.as_deref())),
+        Task::Reassignments(options) => Ok(reassignments::run(&options, &tools)),
         Task::Distant(options) => Ok(distant::run(&options, &tools)),
         Task::Upgrade(options) => Ok(upgrade::run(&options, &tools)),
         Task::Mixed(options) => Ok(mixed::run(&options, &tools)),

@@ -1,5 +1,6 @@
 //! `compat upgrade`: rolls a cluster under load from an earlier binary to the present one, back, and forward again. Then
-//! it raises the feature levels, and an earlier binary without these levels must be refused.
+//! it raises the feature levels, and an earlier binary without these levels must be refused. In another cluster, a new replica copies
+//! from leaders of the earlier release.
 
 use std::path::PathBuf;
 
@@ -12,7 +13,7 @@ use crate::{
     cluster::{Program, Tools},
     crash_groups, print_line,
     raw::text,
-    side_by_side,
+    reassignments, side_by_side,
     testbed::{
         FREQUENT_SNAPSHOTS,
         clients::Clients,
@@ -32,16 +33,29 @@ pub(crate) struct Options {
     from: PathBuf,
 }
 
-/// True if both kinds of clients get through it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Case {
+    Records,
+    Groups,
+    Reassignments,
+}
+
+/// True if both kinds of clients get through it, and no move loses a record.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
-    let cases = [("records", false), ("groups and transactions", true)];
-    side_by_side::run("upgrade", &cases, None, |_, has_groups| {
+    let cases =
+        [("records", Case::Records), ("groups and transactions", Case::Groups), ("reassignments", Case::Reassignments)];
+    side_by_side::run("upgrade", &cases, None, |_, case| {
         let (earlier, present) = (Program::Milena(options.from.canonicalize()?), Program::milena(tools));
+        if *case == Case::Reassignments {
+            return reassignments::from_earlier(tools, &earlier);
+        }
+
+        let has_groups = *case == Case::Groups;
         let network = Network::loopback(NODES)?;
         let config = [crash_groups::CONFIG, &[FREQUENT_SNAPSHOTS]].concat();
         let mut nodes = Nodes::start(&network, earlier.clone(), &config)?;
         let mut random = SmallRng::from_os_rng();
-        let clients = if *has_groups {
+        let clients = if has_groups {
             Clients::groups(&nodes, &mut random)
         } else {
             Clients::records(&nodes, tools, &mut random)
@@ -50,7 +64,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
         let outcome = roll_all(&mut nodes, &clients, &earlier, &present)
             .and_then(|()| judge(&mut nodes, clients, &mut random))
             .map(|summary| print_line(&summary));
-        keep_if_failed(outcome, &mut nodes, if *has_groups { "upgrade-groups" } else { "upgrade-records" })
+        keep_if_failed(outcome, &mut nodes, if has_groups { "upgrade-groups" } else { "upgrade-records" })
     })
 }
 

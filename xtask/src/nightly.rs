@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Longer runs of the gate's samples, with new seeds: arguments of `compat`. The longest come first.
-const CLUSTERS: [&str; 19] = [
+const CLUSTERS: [&str; 20] = [
     "moving --all",
     "mirroring --all",
     "kubernetes --all",
@@ -39,6 +39,7 @@ const CLUSTERS: [&str; 19] = [
     "mirroring --planted",
     "schemas --all",
     "zookeeper",
+    "reassignments",
     "soak --minutes 3",
     "distant --seconds 30",
     "copiers --reassignments 12",

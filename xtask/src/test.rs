@@ -16,10 +16,11 @@ use crate::{
 
 /// The samples of the tests with real processes: names, and arguments of `compat`. The longest of a list come first.
 /// Their seeds are fixed; `--all` draws new ones.
-const CLUSTERS: [(&str, &str); 14] = [
+const CLUSTERS: [(&str, &str); 15] = [
     ("three distant nodes", "distant --seconds 10"),
     ("three nodes that break", "cluster-faults --seed 1 --rounds 4 --faults 1"),
     ("compacted and tiered topics on nodes that break", "cluster-faults --tables --tiered --seed 1 --faults 1"),
+    ("large partitions that move through restarts and elections", "reassignments --rounds 4"),
     ("guides", "guides"),
     ("tiered storage with an S3 server", "tiering --seed 1"),
     ("an upgrade of the Helm chart under load", "kubernetes"),

@@ -4,7 +4,8 @@
 //! end everything must be whole again, and the checkers of `compat crash` and `compat crash-groups` judge what the clients
 //! saw and what is there. Whatever the faults are, no acknowledged record may be missing, doubled or out of order.
 //!
-//! Compaction and retention run in every round. With `--tables`, further clients check what these leave.
+//! Compaction and retention run in every round. With `--tables`, further clients check what these leave. Without it,
+//! large partitions move slowly while the faults strike.
 
 mod fault;
 mod leaders;
@@ -34,8 +35,9 @@ use crate::{
         FREQUENT_SNAPSHOTS, PAST, changes,
         clients::Clients,
         judge, keep_if_failed,
+        large::{self, Large},
         network::Network,
-        nodes::{NODES, Nodes, SYNCED},
+        nodes::{NODES, Nodes, SYNCED, ids},
         results,
     },
 };
@@ -138,7 +140,7 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let first = kinds[seed as usize % kinds.len()];
     let voters = first.voters().unwrap_or(NODES);
     let network = if options.apart { Network::cuttable(voters) } else { Network::loopback(voters) }?;
-    let mut config = [crash_groups::CONFIG, PAST].concat();
+    let mut config = [crash_groups::CONFIG, PAST, if options.tables { &[] } else { large::CONFIG }].concat();
     config.extend((random.random() || first == Fault::PowerCut).then_some(SYNCED));
     config.extend((voters > NODES).then_some(FREQUENT_SNAPSHOTS));
     let mut nodes = Nodes::prepare(&network, &Program::milena(tools), &config)?;
@@ -173,7 +175,9 @@ fn live(
 ) -> Outcome {
     let mut first = first.is_possible(nodes, network).then_some(first);
     let mut errors = LoggedErrors::default();
-    for _ in 0..random.random_range(FAULTS).min(faults_max) {
+    // The tables have a throttle of their own.
+    let large = tables.is_none().then(|| Large::create(nodes)).transpose()?;
+    for nth in 0..random.random_range(FAULTS).min(faults_max) {
         thread::sleep(Duration::from_millis(random.random_range(0..1_000)));
         let fault = first.take().unwrap_or_else(|| Fault::choose(random, nodes, network));
         story.extend(changes::make(nodes, clients.topics(), random)?.map(str::to_owned));
@@ -181,9 +185,18 @@ fn live(
             story.push(tables.operate(nodes, random)?);
         }
         // Most come before all has recovered from the one before.
-        if fault.needs_whole() || random.random_range(0..3) == 0 {
+        let waits = fault.needs_whole() || random.random_range(0..3) == 0;
+        if waits {
             tables.iter_mut().try_for_each(|tables| tables.until_whole(nodes))?;
             nodes.until_whole(clients.all_topics())?;
+        }
+        if large.is_some() && (waits || nth == 0) {
+            large::until_whole(nodes)?;
+            large::throttle(nodes)?;
+            if !fault.needs_whole() {
+                changes::move_partitions(nodes, &large::TOPICS, random)?;
+                story.push("move large partitions slowly".to_owned());
+            }
         }
         story.push(fault.to_string());
         errors.declare(fault.errors());
@@ -191,6 +204,10 @@ fn live(
         clients.change(random)?;
     }
     story.extend(tables.map(|tables| tables.finish(nodes)).transpose()?);
+    if let Some(large) = large {
+        large::until_whole(nodes)?;
+        large.check(nodes, &ids().collect::<Vec<_>>())?;
+    }
     story.push(judge(nodes, clients, random)?);
 
     network.nodes().try_for_each(|id| {

@@ -65,6 +65,16 @@ pub(crate) fn set_for_topic(nodes: &Nodes<'_>, topic: &str, key: &str, value: &s
     set(nodes, 1, resource, key, value)
 }
 
+/// Names the throttled replicas of these topics: all (`*`), or none.
+pub(crate) fn throttle(nodes: &Nodes<'_>, topics: &[&str], replicas: &str) -> Outcome {
+    for topic in topics {
+        for side in ["leader", "follower"] {
+            set_for_topic(nodes, topic, &format!("{side}.replication.throttled.replicas"), replicas)?;
+        }
+    }
+    Ok(())
+}
+
 pub(crate) fn set_for_group(nodes: &Nodes<'_>, group: &str, key: &str, value: &str) -> Outcome {
     let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE).with_resource_name(text(group));
     set(nodes, 1, resource, key, value)

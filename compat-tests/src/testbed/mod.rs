@@ -3,6 +3,7 @@
 pub(crate) mod changes;
 pub(crate) mod clients;
 mod java;
+pub(crate) mod large;
 pub(crate) mod network;
 pub(crate) mod nodes;
 pub(crate) mod proxy;

@@ -342,18 +342,20 @@ impl<'a> Nodes<'a> {
         super::changes::set_for_topic(self, topic, "local.retention.ms", "-2")
     }
 
+    /// The bytes of a node's log of a partition, such as `orders-0`.
+    pub(crate) fn stored(&self, id: NodeId, name: &str) -> Outcome<Vec<u8>> {
+        let dir = self.log_dirs(id).into_iter().map(|dir| dir.join(name)).find(|dir| dir.exists());
+        bytes_of_log(&dir.ok_or_else(|| format!("node {id} has no log of {name}"))?)
+    }
+
     /// Compares what the replicas of a topic have on their disks, once all nodes have stopped: the same bytes. Tiered logs may
     /// begin at different offsets.
     pub(crate) fn compare_logs(&self, topic: &str, partitions: i32) -> Outcome {
         for partition in 0..partitions {
             let name = format!("{topic}-{partition}");
-            let log = |id| {
-                let dir = self.log_dirs(id).into_iter().map(|dir| dir.join(&name)).find(|dir| dir.exists());
-                bytes_of_log(&dir.ok_or_else(|| format!("node {id} has no log of {name}"))?)
-            };
-            let first = log(1)?;
+            let first = self.stored(1, &name)?;
             for id in ids().skip(1) {
-                let other = log(id)?;
+                let other = self.stored(id, &name)?;
                 if other != first && !(self.is_tiered && (other.ends_with(&first) || first.ends_with(&other))) {
                     let (here, there) = (first.len(), other.len());
                     let same = first.iter().zip(&other).take_while(|(one, other)| one == other).count();

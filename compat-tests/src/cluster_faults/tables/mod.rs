@@ -25,7 +25,7 @@ use crate::{
     Outcome,
     cluster::{Config, Tools},
     testbed::{
-        INTERNAL_TOPICS,
+        INTERNAL_TOPICS, changes,
         nodes::{Nodes, PATIENCE, ids, until, until_within},
         transactions::{Client, Transaction},
     },
@@ -92,7 +92,7 @@ impl Tables {
     /// Lifts the throttle, and waits until all replicas are in sync.
     pub(super) fn until_whole(&mut self, nodes: &Nodes<'_>) -> Outcome {
         if std::mem::take(&mut self.is_throttled) {
-            operator::throttle(nodes, "")?;
+            changes::throttle(nodes, &operator::THROTTLED, "")?;
         }
         nodes.until_whole(&ALL_TOPICS)
     }

@@ -15,7 +15,7 @@ use crate::{
 
 /// Long enough for a segment to roll, for its compaction, and for `delete.retention.ms` after that.
 const ABSENCE: Duration = Duration::from_secs(5);
-const THROTTLED: [&str; 2] = [TABLE, EVENTS];
+pub(super) const THROTTLED: [&str; 2] = [TABLE, EVENTS];
 /// Bytes per second. The writers are faster, so a new replica catches up only when the throttle is lifted.
 const THROTTLED_RATE: &str = "2000";
 
@@ -52,7 +52,7 @@ impl Tables {
                 for side in ["leader", "follower"] {
                     changes::set_for_brokers(nodes, 1, &format!("{side}.replication.throttled.rate"), THROTTLED_RATE)?;
                 }
-                throttle(nodes, "*")?;
+                changes::throttle(nodes, &THROTTLED, "*")?;
                 changes::move_partitions(nodes, &THROTTLED, random)?;
                 self.until_committed(10)?;
                 Ok("move tables with a throttle".to_owned())
@@ -72,14 +72,4 @@ impl Tables {
 
 pub(super) fn set_policy(nodes: &Nodes<'_>, policy: &str) -> Outcome {
     changes::set_for_topic(nodes, TABLE, "cleanup.policy", policy)
-}
-
-/// Names the throttled replicas: all (`*`), or none.
-pub(super) fn throttle(nodes: &Nodes<'_>, replicas: &str) -> Outcome {
-    for topic in THROTTLED {
-        for side in ["leader", "follower"] {
-            changes::set_for_topic(nodes, topic, &format!("{side}.replication.throttled.replicas"), replicas)?;
-        }
-    }
-    Ok(())
 }
