@@ -11,7 +11,7 @@
 use uuid::Uuid;
 
 use crate::UNASSIGNED_DIRECTORY;
-use crate::image::PartitionRegistration;
+use crate::image::{FeaturesImage, PartitionRegistration};
 use crate::reassignment::Reassignment;
 use crate::record::{LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord};
 
@@ -49,6 +49,8 @@ pub struct PartitionChange<'a> {
     pub min_isr: usize,
     /// Whether eligible leader replicas are kept.
     pub elr_enabled: bool,
+    /// Whether the last known ELR may have more than the last leader.
+    pub remembers_replicas: bool,
     /// Which leader is wanted.
     pub election: Election,
     /// The in-sync replicas that are wanted.
@@ -90,7 +92,7 @@ impl<'a> PartitionChange<'a> {
         partition_id: i32,
         is_acceptable_leader: &'a dyn Fn(i32) -> bool,
         min_isr: usize,
-        elr_enabled: bool,
+        features: &FeaturesImage,
     ) -> Self {
         PartitionChange {
             partition,
@@ -98,7 +100,8 @@ impl<'a> PartitionChange<'a> {
             partition_id,
             is_acceptable_leader,
             min_isr,
-            elr_enabled,
+            elr_enabled: features.elr_enabled(),
+            remembers_replicas: features.remembers_replicas(),
             election: Election::Online,
             target_isr: partition.isr.clone(),
             target_leader_recovery_state: partition.leader_recovery_state,
@@ -243,7 +246,7 @@ impl<'a> PartitionChange<'a> {
 
         let has_all_committed = self.keeps_eligible(&after.isr) && !is_unclean;
         let forgotten = self.replica_with_loss.filter(|_| after.has_leader());
-        let mut others = after.replicas.clone();
+        let mut others = if self.remembers_replicas { after.replicas.clone() } else { Vec::new() };
         others.retain(|id| {
             let is_named = *id == first || after.isr.contains(id) || after.elr.contains(id);
             let is_worth_remembering = has_all_committed || after.adding_replicas.contains(id);

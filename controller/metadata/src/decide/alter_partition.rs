@@ -85,9 +85,9 @@ fn alter(
     }
 
     let acceptable = |replica: i32| may_lead(image, partition, replica);
-    let (min_isr, elr_enabled) = (min_isr(context, topic), image.features.elr_enabled());
+    let min_isr = min_isr(context, topic);
     let mut change =
-        PartitionChange::new(partition, topic_id, wanted.partition_index, &acceptable, min_isr, elr_enabled);
+        PartitionChange::new(partition, topic_id, wanted.partition_index, &acceptable, min_isr, &image.features);
     if unclean_leader_election_enabled(context, topic) {
         change.election = Election::Unclean;
     }

@@ -56,9 +56,8 @@ fn reassign(
     let partition = partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
 
     let acceptable = |replica: i32| may_lead(image, partition, replica);
-    let elr_enabled = image.features.elr_enabled();
     let mut change =
-        PartitionChange::new(partition, topic.id, index, &acceptable, min_isr(context, topic), elr_enabled);
+        PartitionChange::new(partition, topic.id, index, &acceptable, min_isr(context, topic), &image.features);
     if let Some(replicas) = &wanted.replicas {
         let replicas = check_assignment(image, replicas, &partition.replicas, None)?;
         if !may_change_factor {

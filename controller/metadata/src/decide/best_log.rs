@@ -89,7 +89,7 @@ impl<'a> Candidates<'a> {
             is_active: is_active(*id),
             is_directory_online: is_directory_online(image, partition, *id),
             had_all_committed: had_all_committed(*id),
-            is_newcomer: partition.is_newcomer(*id),
+            is_newcomer: image.features.remembers_replicas() && partition.is_newcomer(*id),
         };
         // A broker that Kafka left out of sync may be gone for good, so no election waits for its report.
         let is_awaited = |id: &&i32| {

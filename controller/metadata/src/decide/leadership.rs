@@ -59,7 +59,7 @@ pub(super) fn partition_changes_where(
             let acceptable = |replica: i32| is_active(replica) && is_directory_online(image, partition, replica);
             let elr_enabled = image.features.elr_enabled();
             let mut change =
-                PartitionChange::new(partition, topic.id, *partition_id, &acceptable, min_isr, elr_enabled);
+                PartitionChange::new(partition, topic.id, *partition_id, &acceptable, min_isr, &image.features);
             change.fallback = Candidates::of(context, (topic.id, *partition_id), partition, &is_active).fallback();
             if unclean_allowed {
                 change.election = Election::Unclean;
@@ -89,8 +89,8 @@ pub(super) fn elect(
 ) -> Option<PartitionChangeRecord> {
     let image = context.image;
     let acceptable = |replica: i32| may_lead(image, partition, replica);
-    let (min_isr, elr_enabled) = (min_isr(context, topic), image.features.elr_enabled());
-    let mut change = PartitionChange::new(partition, topic.id, index, &acceptable, min_isr, elr_enabled);
+    let min_isr = min_isr(context, topic);
+    let mut change = PartitionChange::new(partition, topic.id, index, &acceptable, min_isr, &image.features);
     let candidates = Candidates::of(context, (topic.id, index), partition, &|id| image.brokers.is_active(id));
     change.fallback = candidates.fallback();
     adjust(&mut change, &candidates);

@@ -111,6 +111,11 @@ impl FeaturesImage {
         self.milena_version() >= 1
     }
 
+    /// Whether the last known ELR may name more replicas than the last leader. Release 0.1.0 then does not elect that leader.
+    pub fn remembers_replicas(&self) -> bool {
+        self.milena_version() >= 1
+    }
+
     /// Whether every node reads the records of tiered storage.
     pub fn allows_tiering(&self) -> bool {
         self.milena_version() >= 3

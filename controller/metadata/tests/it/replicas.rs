@@ -192,18 +192,18 @@ fn the_last_known_leader_is_noted_when_the_partition_becomes_leaderless() {
     let mut three = Three::new();
     let a = three.replicas()[0];
     let topic = three.cluster.topic("t");
-    let nobody = |_| false;
-    let record = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &nobody, 2, true).build().unwrap();
+    let (nobody, features) = (|_| false, three.cluster.image.features.clone());
+    let record = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &nobody, 2, &features).build().unwrap();
     assert_eq!((record.leader, &record.isr, &record.last_known_elr), (NO_LEADER, &None, &Some(vec![a])));
 
     // The note stays until the partition has a leader again.
     three.cluster.apply(&[Record::PartitionChange(record)]);
     let topic = three.cluster.topic("t");
-    let mut change = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &nobody, 2, true);
+    let mut change = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &nobody, 2, &features);
     change.target_isr = vec![];
     let record = change.build().unwrap();
     assert_eq!((&record.isr, &record.last_known_elr), (&Some(vec![]), &None));
     let everybody = |_| true;
-    let record = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &everybody, 2, true).build().unwrap();
+    let record = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &everybody, 2, &features).build().unwrap();
     assert_eq!((record.leader, &record.last_known_elr), (a, &Some(vec![])));
 }
