@@ -209,6 +209,23 @@ fn a_partition_whose_logs_are_all_gone_begins_anew_unless_a_disk_may_return() {
 }
 
 #[test]
+fn only_a_running_replica_begins_anew() {
+    let mut outage = Outage::new();
+    outage.report_loss(1, Loss::Log);
+    outage.fence(1);
+    assert_eq!([2, 3].map(|id| outage.report_loss(id, Loss::Log)), [NO_LEADER, 2]);
+}
+
+/// The others have records of broker 3's last leader epoch where its own log has older ones.
+#[test]
+fn an_older_copy_of_the_last_leaders_log_is_no_measure() {
+    let mut outage = Outage::new();
+    let complete = (&[(0, 0), (outage.partition().leader_epoch - 1, 2)][..], 22);
+    assert_eq!([outage.report(3, (&[(0, 0)], 4)), outage.report(2, complete)], [NO_LEADER; 2]);
+    assert_eq!(outage.report(1, complete), 1);
+}
+
+#[test]
 fn a_report_ends_with_its_broker_epoch_its_leader_epoch_and_its_controller() {
     let log = (&[(0, 0)][..], 10);
     let ends: [fn(&mut Outage); 3] = [
