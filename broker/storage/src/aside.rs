@@ -19,11 +19,13 @@ use crate::error::DiskError;
 use crate::partition_dir::{PartitionDirKind, parse_dir_name};
 use crate::removal::{self, Reason};
 use crate::repair::append_range;
-use crate::segment::{LOG, Segment};
+use crate::segment::{LOG, PREFIX, Segment};
 
 const SUFFIX: &str = ".aside.log";
 /// With the other parts, a name stays within 255 bytes.
 const TOPIC_BYTES_MAX: usize = 190;
+/// A name that no file of a partition has.
+const MISSING: &str = "missing.tmp";
 
 /// A directory or a file that lies aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +69,12 @@ impl Shelf<'_> {
     /// Takes the `.log` of a segment, durably. A rename needs no room.
     pub(crate) fn take(&self, segment: &Segment) -> Result<(), DiskError> {
         let path = segment.path(LOG);
-        match segment.disk().rename(&path, &self.path(segment)) {
+        // A rename replaces a file, and an earlier cut may have come at the same time.
+        let mut time = self.now;
+        while segment.disk().metadata(&self.path(segment, time)).is_ok() {
+            time += 1;
+        }
+        match segment.disk().rename(&path, &self.path(segment, time)) {
             // The partition's directory is a link to another disk.
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
                 self.copy(segment, std::slice::from_ref(&(0..segment.size())))
@@ -76,15 +83,17 @@ impl Shelf<'_> {
         }
     }
 
+    /// Whether [`Shelf::take`] needs no copy. Linux refuses a rename between two mounts before it looks for the file.
+    pub(crate) fn can_rename(&self, segment: &Segment) -> bool {
+        let (from, to) = (self.dir.join(MISSING), self.log_dir().join(MISSING));
+        !segment.disk().rename(&from, &to).is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
+    }
+
     /// Copies these bytes of a segment, durably.
     pub(crate) fn copy(&self, segment: &Segment, ranges: &[Range<u64>]) -> Result<(), DiskError> {
-        let (disk, from, path) = (segment.disk(), segment.log_file()?, self.path(segment));
+        let (disk, from, path) = (segment.disk(), segment.log_file()?, self.path(segment, self.now));
         let copy = || {
-            // A copy that cannot fit would take the last room from producers.
-            let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
-            if disk.space(self.log_dir()).is_ok_and(|space| space.usable_bytes < bytes) {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
+            check_room(disk, self.log_dir(), ranges.iter().map(|range| range.end - range.start).sum())?;
             let to = disk.open(&path, Open::Create)?;
             let len = to.len()?;
             let copied = ranges.iter().try_for_each(|range| append_range(&*from, range.clone(), &*to));
@@ -104,13 +113,40 @@ impl Shelf<'_> {
         self.dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }
 
-    fn path(&self, segment: &Segment) -> PathBuf {
-        let Self { partition: TopicPartition { topic, partition }, now, .. } = self;
+    fn path(&self, segment: &Segment, time: Timestamp) -> PathBuf {
+        let TopicPartition { topic, partition } = self.partition;
         let topic = &topic[..topic.floor_char_boundary(TOPIC_BYTES_MAX)];
-        self.log_dir().join(format!("{:020}.{topic}-{partition}.{now}{SUFFIX}", segment.base_offset()))
+        self.log_dir().join(format!("{:020}.{topic}-{partition}.{time}{SUFFIX}", segment.base_offset()))
     }
 
     fn sync(&self, segment: &Segment) -> Result<(), DiskError> {
         segment.disk().sync_dir(self.log_dir()).map_err(DiskError::new("sync", self.log_dir()))
     }
+}
+
+/// Copies the first `bytes` of a segment to its [`PREFIX`] file, and syncs them.
+pub(crate) fn copy_prefix(segment: &Segment, bytes: u64) -> Result<(), DiskError> {
+    let (disk, from, path) = (segment.disk(), segment.log_file()?, segment.path(PREFIX));
+    let copy = || {
+        check_room(disk, path.parent().unwrap_or(&path), bytes)?;
+        let to = disk.open(&path, Open::Create)?;
+        removal::shorten(&*to, 0, Reason::SpareCopy)?;
+        append_range(&*from, 0..bytes, &*to)?;
+        to.sync_data()
+    };
+    copy().map_err(DiskError::new("write", &path))
+}
+
+/// Removes what [`copy_prefix`] has written.
+pub(crate) fn remove_prefix(segment: &Segment) -> Result<(), DiskError> {
+    let path = segment.path(PREFIX);
+    removal::remove_file(segment.disk(), &path, Reason::SpareCopy).map_err(DiskError::new("remove", &path))
+}
+
+/// A copy that cannot fit would take the last room from producers.
+fn check_room(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<()> {
+    if disk.space(dir).is_ok_and(|space| space.usable_bytes < bytes) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    Ok(())
 }

@@ -7,7 +7,7 @@
 //!                                '- may be lost by a power cut -'
 //! ```
 //!
-//! Here a log is opened, rolled, synced, closed and asked about itself; what makes it longer is in `append`, what makes it shorter in `cut` and `compact`, how it gets to another log dir in `move_to`. A full disk changes
+//! Here a log is opened, rolled, synced, closed and asked about itself; what makes it longer is in `append`, what makes it shorter in `cut`, `set_aside` and `compact`, how it gets to another log dir in `move_to`. A full disk changes
 //! nothing, a broken one takes the log offline. Syncing happens outside the append lock ([`SyncHandle`]).
 //! Source: `UnifiedLog`, `LocalLog`. Absent: high watermark (the broker's; passed in), timers.
 
@@ -18,6 +18,7 @@ mod future_log;
 mod history;
 mod mirror;
 mod move_to;
+mod set_aside;
 mod tiered;
 
 use std::collections::BTreeSet;
@@ -547,6 +548,11 @@ impl Log {
                 current_transaction_first_offset: entry.current_txn_first_offset,
             };
         self.producers.producers().iter().map(describe).collect()
+    }
+
+    /// The epoch of a producer and the sequence of its last record, which is -1 if that epoch has none. `None` if it is unknown.
+    pub fn last_sequence(&self, producer_id: ProducerId) -> Option<(ProducerEpoch, i32)> {
+        self.producers.producer(producer_id).map(|entry| (entry.producer_epoch, entry.last_sequence()))
     }
 
     /// Whether this producer has an open transaction here, at this epoch.

@@ -46,6 +46,8 @@ pub(crate) const DELETED: &str = ".deleted";
 pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
 pub(crate) const TEMPORARY: &str = ".tmp";
+/// A copy of the first batches of a .log that is about to be set aside. Releases that do not know it remove it as temporary.
+pub(crate) const PREFIX: &str = ".prefix.tmp";
 
 /// The offsets of a segment fit into 31 bits after its base, so a follower cannot begin a segment at its log end if a gap of
 /// this width may follow. Only such a gap lies between two segments of a log that this broker has not compacted.
@@ -384,21 +386,7 @@ impl Segment {
         self.copies.clear();
         self.write_indexes()?;
         let Some(found) = self.find(offset, self.size())? else { return Ok(()) };
-        let relative = u32::try_from(offset - self.base_offset).unwrap_or(u32::MAX);
-        let (first, offsets) = self.offset_index_around(&|entry| entry.relative_offset < relative)?;
-        let entries = (0..).map_while(|index| offset_index::entry(&offsets, index));
-        let offset_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
-        let (first, times) = self.time_index_around(&|entry| entry.relative_offset < relative)?;
-        let entries = (0..).map_while(|index| time_index::entry(&times, index));
-        let time_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
-        // Indexes first: an index that is too short is only slow, one that is too long points at nothing.
-        self.cut(INDEX, (offset_entries * offset_index::ENTRY_BYTES) as u64)?;
-        self.cut(TIME_INDEX, (time_entries * time_index::ENTRY_BYTES) as u64)?;
-        if self.has_transaction_index() {
-            let bytes = self.transaction_index_bytes()?;
-            let kept = transaction_index::entries(&bytes).take_while(|entry| entry.last_offset < offset).count();
-            self.cut(TRANSACTION_INDEX, (kept * transaction_index::ENTRY_BYTES) as u64)?;
-        }
+        let (offset_entries, time_entries) = self.cut_indexes(offset)?;
         let path = self.path(LOG);
         removal::shorten(&*self.log_file()?, found.position, reason).map_err(DiskError::new("truncate", &path))?;
         let mut state = self.state.lock();
@@ -418,6 +406,41 @@ impl Segment {
         self.time_index.clear();
         self.transaction_index.clear();
         Ok(())
+    }
+
+    /// Cuts the indexes at `offset`, and returns the segment for a .log that has only the `bytes` before it. The caller puts that
+    /// file in place. Readers of this segment may still open the old file, so it must not be appended to.
+    pub(crate) fn prefix(&self, offset: Offset, bytes: u64, now: Timestamp) -> Result<Segment, ReadError> {
+        self.copies.clear();
+        self.write_indexes()?;
+        let (offset_entries, time_entries) = self.cut_indexes(offset)?;
+        let files = SegmentFiles {
+            log_bytes: bytes,
+            offset_index_bytes: Some((offset_entries * offset_index::ENTRY_BYTES) as u64),
+            time_index_bytes: Some((time_entries * time_index::ENTRY_BYTES) as u64),
+            has_transaction_index: self.has_transaction_index(),
+        };
+        Ok(Segment::existing(&self.place, self.base_offset, &files, now))
+    }
+
+    /// Cuts the entries from `offset` on out of the index files. Returns how many the offset index and the time index keep.
+    fn cut_indexes(&self, offset: Offset) -> Result<(usize, usize), ReadError> {
+        let relative = u32::try_from(offset - self.base_offset).unwrap_or(u32::MAX);
+        let (first, offsets) = self.offset_index_around(&|entry| entry.relative_offset < relative)?;
+        let entries = (0..).map_while(|index| offset_index::entry(&offsets, index));
+        let offset_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
+        let (first, times) = self.time_index_around(&|entry| entry.relative_offset < relative)?;
+        let entries = (0..).map_while(|index| time_index::entry(&times, index));
+        let time_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
+        // Indexes first: an index that is too short is only slow, one that is too long points at nothing.
+        self.cut(INDEX, (offset_entries * offset_index::ENTRY_BYTES) as u64)?;
+        self.cut(TIME_INDEX, (time_entries * time_index::ENTRY_BYTES) as u64)?;
+        if self.has_transaction_index() {
+            let bytes = self.transaction_index_bytes()?;
+            let kept = transaction_index::entries(&bytes).take_while(|entry| entry.last_offset < offset).count();
+            self.cut(TRANSACTION_INDEX, (kept * transaction_index::ENTRY_BYTES) as u64)?;
+        }
+        Ok((offset_entries, time_entries))
     }
 
     /// Make the .log survive a power cut, and what `.txnindex` tells of it; `sealed`: the other indexes, too, which can be made anew.

@@ -1,12 +1,13 @@
 //! What a recovery or a truncation cuts from a log, and what it keeps.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use milena_storage::aside::list;
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::{Disk, LogConfig, Reason, SimDisk};
+use milena_storage::{Disk, Log, LogConfig, Reason, SimDisk};
 
-use crate::support::{NOW, Opener, append, append_batch, idempotent, values, values_in};
+use crate::support::{NOW, Opener, append, append_batch, idempotent, read_bytes, values, values_in};
 
 /// A killed log with two batches in each of the segments 0, 2 and 4.
 fn killed(disk: &SimDisk) -> Opener {
@@ -108,6 +109,128 @@ fn a_truncation_that_keeps_waits_for_room() {
     disk.leave_room(None);
     log.truncate_keeping(1, NOW, Reason::Replication).unwrap();
     assert_eq!((values(&log).len(), offsets_aside(&disk)), (1, vec![1, 2, 3, 4, 5]));
+}
+
+/// Room for the first three batches of a segment of [`long_segments`], but not for its last five.
+const ROOM: usize = 300;
+
+/// A synced log of one idempotent producer, with ten indexed batches in each of the segments 0, 10 and 20.
+fn long_segments(disk: &SimDisk) -> (Opener, Log) {
+    let config = LogConfig { segment_bytes: 700, index_interval_bytes: 1, ..LogConfig::default() };
+    let opener = Opener { config, ..Opener::sim(disk) };
+    let mut log = opener.open();
+    for sequence in 0..30 {
+        append_batch(&mut log, idempotent(9, 0, sequence, &["x"])).unwrap();
+    }
+    log.flush(NOW).unwrap();
+    disk.sync_dir(Path::new("/")).unwrap();
+    (opener, log)
+}
+
+fn offsets(log: &Log) -> Vec<i64> {
+    values(log).iter().map(|(offset, _)| *offset).collect()
+}
+
+fn has_temporary_file(disk: &SimDisk) -> bool {
+    disk.files().keys().any(|path| path.to_string_lossy().ends_with(".prefix.tmp"))
+}
+
+/// After an unclean election, a follower whose disk was more than half full never rejoined: it could not copy the tail.
+#[test]
+fn without_room_for_the_tail_the_whole_segment_is_renamed() {
+    for offset in [0, 2, 10, 12, 22] {
+        let disk = SimDisk::new(1);
+        let (opener, mut log) = long_segments(&disk);
+        disk.leave_room(Some(ROOM));
+        log.truncate_keeping(offset, NOW, Reason::Replication).unwrap();
+        let aside = (offset / 10 * 10..30).collect::<Vec<_>>();
+        assert_eq!((offsets(&log), offsets_aside(&disk)), ((0..offset).collect::<Vec<_>>(), aside.clone()));
+
+        // The next batch goes to the log, not to the renamed file.
+        let appended = append_batch(&mut log, idempotent(9, 0, offset as i32, &["new"])).unwrap();
+        assert_eq!((appended.first_offset, appended.duplicate, offsets_aside(&disk)), (offset, false, aside));
+        disk.leave_room(None);
+        log.close(NOW).unwrap();
+        let log = Opener { clean_shutdown: true, ..opener }.open();
+        assert_eq!(offsets(&log), (0..=offset).collect::<Vec<_>>());
+        assert_eq!(values_in(&read_bytes(&log.reader(), offset)), [(offset, "new".to_owned())]);
+    }
+}
+
+#[test]
+fn without_room_for_either_part_the_log_stays_whole() {
+    // The second leaves room for the prefix, but none for the leader epochs beside it.
+    for (offset, room) in [(15, ROOM), (12, 2 * 69)] {
+        let disk = SimDisk::new(1);
+        let (_, mut log) = long_segments(&disk);
+        disk.leave_room(Some(room));
+        log.truncate_keeping(offset, NOW, Reason::Replication).unwrap_err();
+        assert_eq!((offsets(&log), offsets_aside(&disk)), ((0..30).collect::<Vec<_>>(), vec![]));
+        assert!(!log.is_offline() && !has_temporary_file(&disk));
+    }
+}
+
+#[test]
+fn no_fault_while_a_segment_is_renamed_takes_a_record() {
+    let faults = [Fault::Stop, Fault::Broken, Fault::Full, Fault::FullOfData, Fault::FullOnce];
+    let crashes = [Crash::Process, Crash::Power(1), Crash::Power(2), Crash::Power(3)];
+    for (offset, fault) in [0, 2, 12, 22].into_iter().flat_map(|offset| faults.map(|fault| (offset, fault))) {
+        for after in 0.. {
+            let disk = SimDisk::new(after);
+            let (opener, mut log) = long_segments(&disk);
+            let opener = Opener { recovery_point: offset, ..opener };
+            log.prepare_truncation(offset).unwrap();
+            disk.leave_room(Some(ROOM));
+            let fault_at = disk.operations() + after;
+            disk.fail_after(after, fault);
+            let is_cut = log.truncate_keeping(offset, NOW, Reason::Replication).is_ok();
+            let case = format!("cut at {offset}, {fault:?} after {after}");
+            if !is_cut && !log.is_offline() {
+                assert_eq!(offsets(&log), (0..30).collect::<Vec<_>>(), "{case}");
+                assert!(!has_temporary_file(&disk), "{case}");
+            }
+
+            for crash in crashes {
+                let disk = disk.fork();
+                disk.crash(crash);
+                let mut log = Opener { disk: Arc::new(disk.clone()), ..opener.clone() }.open();
+                let (end, case) = (log.log_end_offset(), format!("{case}, {crash:?}"));
+                assert_eq!(offsets(&log), (0..end).collect::<Vec<_>>(), "{case}");
+                assert!(if is_cut { end == offset } else { end >= offset }, "{case}: it ends at {end}");
+                assert!(!has_temporary_file(&disk), "{case}");
+
+                disk.leave_room(None);
+                log.truncate_keeping(offset, NOW, Reason::Replication).unwrap();
+                assert_eq!(offsets(&log), (0..offset).collect::<Vec<_>>(), "{case}");
+                // The simulated disk can keep half of an unsynced rename between two directories. A journal cannot.
+                if is_cut || crash == Crash::Process {
+                    assert!((offset..30).all(|offset| is_aside(&disk, offset)), "{case}");
+                }
+            }
+            if disk.operations() <= fault_at {
+                assert!(is_cut, "{case}");
+                break;
+            }
+        }
+    }
+}
+
+/// Whether a file that lies aside has the batch, which is the only one with this sequence.
+fn is_aside(disk: &SimDisk, offset: i64) -> bool {
+    let batch = idempotent(9, 0, offset as i32, &["x"]);
+    // The offset and the leader epoch come before the checksum.
+    let batch = &batch[16..];
+    let mut files = list(disk, Path::new("/data")).unwrap().into_iter().flat_map(|aside| aside.segments);
+    files.any(|file| disk.read(&file).unwrap().windows(batch.len()).any(|bytes| bytes == batch))
+}
+
+#[test]
+fn a_renamed_segment_replaces_nothing_that_lies_aside() {
+    let disk = SimDisk::new(1);
+    let (_, mut log) = long_segments(&disk);
+    log.truncate_keeping(25, NOW, Reason::Replication).unwrap();
+    log.truncate_keeping(19, NOW, Reason::Replication).unwrap();
+    assert!((19..30).all(|offset| is_aside(&disk, offset)));
 }
 
 /// Closing it needed room for its indexes, so nothing was uploaded and the disk stayed full.

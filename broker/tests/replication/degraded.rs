@@ -41,6 +41,39 @@ fn a_replica_that_lags_leads_only_when_somebody_asks_for_it() {
     assert_eq!(cluster.read_all()[&lost], "instead", "the old leader has truncated its log");
 }
 
+/// It had to copy the records that the new leader lacks, and stayed out of sync for lack of room.
+#[test]
+fn a_follower_without_room_for_a_copy_sets_its_segment_aside() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.alter_config(ConfigResourceType::Topic, "unclean.leader.election.enable", Some("true"));
+    cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
+    cluster.until_in_sync(&[1, 2]);
+    cluster.produce("on both");
+    cluster.stop(2);
+    cluster.until_in_sync(&[1]);
+    cluster.produce(&"x".repeat(900_000));
+    cluster.stop(1);
+    let segment = std::fs::read(cluster.log_of(1, 0).join("00000000000000000000.log")).unwrap();
+    cluster.launch(2);
+    cluster.until_in_sync(&[2]);
+
+    // Broker 1 must not hear of the new leader before its limit is set. Without these two it has no quorum.
+    cluster.signal_all("STOP", &[2, 3]);
+    cluster.launch(1);
+    cluster.limit_files(1, Some(512 << 10));
+    cluster.signal_all("CONT", &[2, 3]);
+    cluster.produce("instead");
+    cluster.until_in_sync(&[1, 2]);
+    let written = cluster.read_all();
+    cluster.stop(2);
+    cluster.until_in_sync(&[1]);
+    assert_eq!(cluster.read_all(), written);
+    let aside = milena_storage::aside::list(&milena_storage::OsDisk, &cluster.log_dir(1)).unwrap();
+    assert!(aside.iter().any(|aside| std::fs::read(&aside.path).unwrap() == segment), "{aside:?}");
+}
+
 #[test]
 fn another_broker_leads_what_lay_in_a_failed_log_dir() {
     let cluster =

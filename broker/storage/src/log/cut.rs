@@ -11,7 +11,6 @@ use milena_protocol::types::{Offset, Timestamp};
 use uuid::Uuid;
 
 use super::Log;
-use crate::aside::Shelf;
 use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::disk::{Disk, Open};
 use crate::error::{DiskError, OffsetOutOfRange, StorageError};
@@ -244,38 +243,6 @@ impl Log {
         self.cutting(|log| log.cut(offset, now, reason)).map(|()| true)
     }
 
-    /// As [`Log::truncate_to`], for records that no other replica may have: they are [set aside](crate::aside).
-    ///
-    /// # Errors
-    /// Those of the disk. A full one leaves the log as it is.
-    pub fn truncate_keeping(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<bool, StorageError> {
-        if offset >= self.log_end_offset {
-            return self.truncate_to(offset, now, reason);
-        }
-        self.check_online()?;
-        let (dir, partition) = (self.place.dir(), self.topic_partition.clone());
-        let shelf = Shelf { dir: &dir, partition: &partition, now };
-        let kept = self.segments.partition_point(|segment| segment.base_offset() <= offset);
-        if let Some(holding) = self.segments[..kept].last().map(Arc::clone) {
-            self.check_room_for_cut()?;
-            if let Some(found) = holding.find(offset, holding.size())? {
-                let copied = shelf.copy(&holding, std::slice::from_ref(&(found.position..holding.size())));
-                copied.map_err(|error| self.broken_unless_full(error))?;
-            }
-        } else {
-            self.check_room_for_empty_file()?;
-        }
-
-        self.cutting(|log| {
-            for segment in log.segments[kept..].iter().rev().filter(|segment| segment.size() > 0) {
-                shelf.take(segment)?;
-                log.sync_dir()?;
-            }
-            if kept > 0 { log.cut(offset, now, reason) } else { log.restart_at(offset, None, now, reason) }
-        })?;
-        Ok(true)
-    }
-
     /// Runs a truncation. Readers can tell that it ran, and an error takes the log offline.
     pub(super) fn cutting(
         &mut self,
@@ -290,23 +257,39 @@ impl Log {
 
     /// Writes the files for which a truncation needs room. A full disk then refuses the truncation while the log is intact; an
     /// error in the middle of it takes the log offline.
-    fn check_room_for_cut(&mut self) -> Result<(), DiskError> {
+    pub(super) fn check_room_for_cut(&mut self) -> Result<(), DiskError> {
         let written = self.active().write_indexes().and_then(|()| self.write_leader_epochs());
         written.map_err(|error| self.broken_unless_full(error))
     }
 
-    fn cut(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
+    pub(super) fn cut(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
+        self.cut_with(offset, now, reason, |last| {
+            last.truncate_to(offset, now, reason)?;
+            Ok(last)
+        })
+    }
+
+    /// `shorten` gets the segment that holds `offset`, and returns the one that ends there.
+    pub(super) fn cut_with(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+        reason: Reason,
+        shorten: impl FnOnce(Arc<Segment>) -> Result<Arc<Segment>, StorageError>,
+    ) -> Result<(), StorageError> {
         let kept = self.segments.partition_point(|segment| segment.base_offset() <= offset).max(1);
         let removed: Vec<Arc<Segment>> = self.segments.iter().skip(kept).map(Arc::clone).collect();
-        let segments: Vec<Arc<Segment>> = self.segments.iter().take(kept).map(Arc::clone).collect();
-        let last = segments.last().map(Arc::clone).expect("at least one is kept");
+        let mut segments: Vec<Arc<Segment>> = self.segments.iter().take(kept).map(Arc::clone).collect();
+        let last = segments.pop().expect("at least one is kept");
         // Newest first: at every moment the rest is a log.
         for segment in removed.iter().rev() {
             self.unsynced.forget_segment(segment);
             self.remove_segment(segment, reason)?;
         }
-        last.truncate_to(offset, now, reason)?;
+        self.unsynced.forget_segment(&last);
+        let last = shorten(last)?;
         last.sync(true)?;
+        segments.push(Arc::clone(&last));
         self.segments = segments.into();
         self.log_end_offset = last.end_offset_by_walking(offset)?;
         self.after_cut(now)
@@ -381,7 +364,7 @@ impl Log {
     }
 
     /// A log that starts anew needs only empty files, which most file systems create even when they are full.
-    fn check_room_for_empty_file(&mut self) -> Result<(), DiskError> {
+    pub(super) fn check_room_for_empty_file(&mut self) -> Result<(), DiskError> {
         let (disk, path) = (self.place.disk(), self.place.path(self.log_end_offset, TEMPORARY));
         let created = disk.open(&path, Open::Create).and_then(|_| removal::remove_file(disk, &path, Reason::NoRecords));
         created.map_err(DiskError::new("create", &path)).map_err(|error| self.broken_unless_full(error))

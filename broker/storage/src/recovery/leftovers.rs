@@ -1,6 +1,7 @@
 //! What a stop in the middle of a change of files left in a partition directory.
 //!
 //! ```text
+//! .prefix.tmp              becomes the .log if that has been set aside; otherwise removed
 //! .deleted .tmp .cleaned   removed
 //! .swap                    the new segment is whole: it replaces what it covers, unless a .cleaned file of the same split is still there
 //! ```
@@ -15,12 +16,17 @@ use crate::disk::{DirEntry, Open};
 use crate::error::{DiskError, StorageError};
 use crate::removal::Reason;
 use crate::scan::HeaderScan;
-use crate::segment::{CLEANED, DELETED, INDEX, LOG, SWAP, TEMPORARY, TIME_INDEX, TRANSACTION_INDEX, parse_offset};
+use crate::segment::{
+    CLEANED, DELETED, INDEX, LOG, PREFIX, SWAP, TEMPORARY, TIME_INDEX, TRANSACTION_INDEX, parse_offset,
+};
 
 impl Loader<'_> {
     /// Deletions go on, half-made files go, a compaction that got as far as `.swap` is finished. Answers the directory's listing.
     pub(super) fn finish_interrupted_work(&mut self) -> Result<Vec<DirEntry>, StorageError> {
         let mut listing = self.list()?;
+        if self.finish_set_aside(&listing)? {
+            listing = self.list()?;
+        }
         let is_leftover = |name: &str| [DELETED, CLEANED, TEMPORARY].iter().any(|suffix| name.ends_with(suffix));
         let cleaned = listing.iter().filter(|entry| entry.name.ends_with(CLEANED));
         let first_cleaned = cleaned.filter_map(|entry| base_offset_of(&entry.name)).min();
@@ -46,6 +52,21 @@ impl Loader<'_> {
             listing = self.list()?;
         }
         Ok(listing)
+    }
+
+    /// Puts the prefix of a segment in its place, if a truncation has set the segment aside. Returns whether it did.
+    fn finish_set_aside(&mut self, listing: &[DirEntry]) -> Result<bool, DiskError> {
+        let mut is_changed = false;
+        for (entry, base) in listing.iter().filter_map(|entry| Some((entry, entry.name.strip_suffix(PREFIX)?))) {
+            let log = format!("{base}{LOG}");
+            if listing.iter().all(|entry| entry.name != log) {
+                let (from, to) = (self.open.dir.join(&entry.name), self.open.dir.join(log));
+                self.place.disk().rename(&from, &to).map_err(DiskError::new("rename", &from))?;
+                self.sync_dir()?;
+                (self.names_changed, is_changed) = (true, true);
+            }
+        }
+        Ok(is_changed)
     }
 
     fn finish_swaps(&mut self, swaps: &[String], listing: &[DirEntry]) -> Result<(), StorageError> {

@@ -1,0 +1,105 @@
+//! A truncation that keeps what it cuts: the records are [set aside](crate::aside).
+//!
+//! Segments after the cut are renamed. The segment that holds the cut must become two files, so one part of it is copied:
+//!
+//! ```text
+//! the tail     is copied aside, and the segment is shortened
+//! the prefix   only without room for the tail: the whole segment is renamed, and the copy takes its place
+//! ```
+//!
+//! The log never lacks a record below the cut, not even after a crash: an election may count on these records.
+
+use std::sync::Arc;
+
+use milena_protocol::types::{Offset, Timestamp};
+
+use super::Log;
+use crate::aside::{self, Shelf};
+use crate::error::{DiskError, StorageError};
+use crate::removal::Reason;
+use crate::segment::{LOG, PREFIX, Segment};
+
+/// The part of a segment that has been copied.
+#[derive(Clone, Copy, Debug)]
+enum Copied {
+    Tail,
+    Prefix { bytes: u64 },
+}
+
+impl Log {
+    /// As [`Log::truncate_to`], for records that no other replica may have: they are [set aside](crate::aside).
+    ///
+    /// # Errors
+    /// Those of the disk. If it has room for neither part of the segment that holds `offset`, the log stays as it is.
+    pub fn truncate_keeping(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<bool, StorageError> {
+        if offset >= self.log_end_offset {
+            return self.truncate_to(offset, now, reason);
+        }
+        self.check_online()?;
+        let (dir, partition) = (self.place.dir(), self.topic_partition.clone());
+        let shelf = Shelf { dir: &dir, partition: &partition, now };
+        let kept = self.segments.partition_point(|segment| segment.base_offset() <= offset);
+        let mut copied = None;
+        if let Some(holding) = self.segments[..kept].last().map(Arc::clone) {
+            self.check_room_for_cut()?;
+            if let Some(found) = holding.find(offset, holding.size())? {
+                copied = Some(self.copy_part(&shelf, &holding, found.position)?);
+            }
+        } else {
+            self.check_room_for_empty_file()?;
+        }
+
+        self.cutting(|log| {
+            for segment in log.segments[kept..].iter().rev().filter(|segment| segment.size() > 0) {
+                shelf.take(segment)?;
+                log.sync_dir()?;
+            }
+            match copied {
+                _ if kept == 0 => log.restart_at(offset, None, now, reason),
+                None | Some(Copied::Tail) => log.cut(offset, now, reason),
+                Some(Copied::Prefix { bytes }) => {
+                    log.cut_with(offset, now, reason, |whole| replace_by_prefix(&shelf, &whole, offset, bytes))
+                }
+            }
+        })?;
+        Ok(true)
+    }
+
+    /// Copies the bytes from `position` on or, without room for them, the bytes before it.
+    fn copy_part(&mut self, shelf: &Shelf<'_>, segment: &Segment, position: u64) -> Result<Copied, DiskError> {
+        match shelf.copy(segment, std::slice::from_ref(&(position..segment.size()))) {
+            Ok(()) => return Ok(Copied::Tail),
+            Err(error) if error.is_full() && shelf.can_rename(segment) => {}
+            Err(error) => return Err(self.broken_unless_full(error)),
+        }
+
+        // The rename frees nothing, so the truncation needs its room beside the copy.
+        let copied = aside::copy_prefix(segment, position).and_then(|()| self.check_room_for_cut());
+        if let Err(error) = copied {
+            // A start would put a forgotten copy in the place of a segment that retention has removed.
+            aside::remove_prefix(segment).and_then(|()| self.sync_dir()).map_err(|error| self.broken(error))?;
+            return Err(self.broken_unless_full(error));
+        }
+        self.sync_dir().map_err(|error| self.broken(error))?;
+        Ok(Copied::Prefix { bytes: position })
+    }
+}
+
+/// Sets the whole segment aside, and returns the segment that its copied prefix becomes. After a crash between the two renames,
+/// the next start does the second one.
+fn replace_by_prefix(
+    shelf: &Shelf<'_>,
+    whole: &Segment,
+    offset: Offset,
+    bytes: u64,
+) -> Result<Arc<Segment>, StorageError> {
+    let prefix = whole.prefix(offset, bytes, shelf.now)?;
+    whole.sync(false)?;
+    shelf.take(whole)?;
+    whole.close_file();
+
+    let (disk, copy) = (whole.disk(), whole.path(PREFIX));
+    disk.rename(&copy, &whole.path(LOG)).map_err(DiskError::new("rename", &copy))?;
+    disk.sync_dir(shelf.dir).map_err(DiskError::new("sync", shelf.dir))?;
+    Ok(Arc::new(prefix))
+}
