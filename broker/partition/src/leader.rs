@@ -17,6 +17,7 @@ use crate::follower::FollowerFetch;
 use crate::in_sync::InSync;
 use crate::planted::{Bug, Planted};
 use crate::remote_replica::{FollowerLog, RemoteReplica};
+use crate::sequence_gaps::SequenceGaps;
 
 pub use nearest::ClientMetadata;
 
@@ -26,6 +27,7 @@ pub(crate) struct Leader {
     pub(crate) since: LeaderEpoch,
     pub(crate) epoch_start_offset: Offset,
     pub(crate) in_sync: InSync,
+    pub(crate) sequence_gaps: SequenceGaps,
     followers: BTreeMap<i32, RemoteReplica>,
     planted: Planted,
 }
@@ -42,6 +44,7 @@ impl Leader {
             since: registration.leader_epoch,
             epoch_start_offset: log_end_offset,
             in_sync: InSync::new(&registration.isr),
+            sequence_gaps: SequenceGaps::default(),
             followers: BTreeMap::new(),
             planted,
         };

@@ -25,6 +25,7 @@ mod published;
 mod reading;
 mod refused_batches;
 mod remote_replica;
+mod sequence_gaps;
 
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
 pub use context::{Context, Settings};
@@ -38,3 +39,4 @@ pub use published::{AckWait, Published, Refusal, Standing};
 pub use reading::{ReadPosition, read_position};
 pub use refused_batches::RefusedBatches;
 pub use remote_replica::FollowerLog;
+pub use sequence_gaps::{SEQUENCE_GAPS_MS, is_after};

@@ -1,9 +1,10 @@
 //! The state of one partition, and every transition of it.
 
 use milena_metadata::PartitionRegistration;
-use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, invariant};
-use milena_storage::LogPosition;
+use milena_protocol::types::ProducerEpoch;
+use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, Timestamp, invariant};
 use milena_storage::leader_epochs::EpochEndOffset;
+use milena_storage::{LogPosition, TransactionalWriter};
 
 use crate::alter_partition::{AlterPartition, AlterPartitionOutcome};
 use crate::context::{Context, Settings};
@@ -14,6 +15,7 @@ use crate::planted::{Bug, Planted};
 use crate::published::{AckWait, Published, Refusal, Standing};
 use crate::reading::{ReadPosition, read_position};
 use crate::remote_replica::FollowerLog;
+use crate::sequence_gaps::SequenceGaps;
 
 /// What the caller must do after an event, in this order, and then publish [`PartitionCore::published`].
 #[must_use]
@@ -169,10 +171,13 @@ impl PartitionCore {
             } else {
                 let log_end_offset = self.log.log_end_offset;
                 let mut leader = Leader::new(registration, self.local, log_end_offset, context, self.planted);
-                if let Role::Led(before) = &self.role
+                if let Role::Led(before) = &mut self.role
                     && is_next_epoch
                 {
                     leader.since = before.since;
+                    leader.sequence_gaps = std::mem::take(&mut before.sequence_gaps);
+                } else if self.may_succeed_another(registration) {
+                    leader.sequence_gaps = SequenceGaps::after_change_of_leader(context.now);
                 }
                 self.role = Role::Led(leader);
                 effects.start_leader_epoch = Some(self.leader_epoch);
@@ -194,6 +199,12 @@ impl PartitionCore {
             }
         }
         effects
+    }
+
+    /// Whether another broker may have led before this election. A reassignment can leave a follower as the only replica.
+    fn may_succeed_another(&self, registration: &PartitionRegistration) -> bool {
+        let has_followed = matches!(&self.role, Role::Followed(follower) if follower.leader >= 0);
+        registration.leader_epoch > 0 && (registration.replicas.len() > 1 || has_followed)
     }
 
     /// Lets [`PartitionCore::on_metadata`] act on the present partition epoch once more. An elected broker whose log conflicts with
@@ -315,6 +326,20 @@ impl PartitionCore {
             return Err(Refusal::NotEnoughReplicas);
         }
         Ok(leader_epoch)
+    }
+
+    /// Whether the batch of an idempotent producer may go to the log, which then checks it as Kafka does. `last` is the log's
+    /// `last_sequence` of the producer, and `now` the clock of [`Context`]. Both are called only after a change of the leader.
+    ///
+    /// # Errors
+    /// `EarlierBatchExpected`.
+    pub fn check_sequence(
+        &mut self,
+        writer: TransactionalWriter,
+        last: impl FnOnce() -> Option<(ProducerEpoch, i32)>,
+        now: impl FnOnce() -> Timestamp,
+    ) -> Result<(), Refusal> {
+        if let Role::Led(leader) = &mut self.role { leader.sequence_gaps.check(writer, last, now) } else { Ok(()) }
     }
 
     /// What the acknowledgement of records that end at `end_offset` waits for; `None` if it may leave now. Call it after

@@ -28,6 +28,9 @@ pub enum Refusal {
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     #[error("the record is appended, but fewer replicas than min.insync.replicas are in sync")]
     NotEnoughReplicasAfterAppend,
+    /// NOT_ENOUGH_REPLICAS, at which producers try again: the leader has changed, and an earlier batch may still come.
+    #[error("an earlier batch of the producer is expected first")]
+    EarlierBatchExpected,
     /// OFFSET_OUT_OF_RANGE.
     #[error("the offset is out of range")]
     OffsetOutOfRange,

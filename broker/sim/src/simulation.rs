@@ -1,7 +1,7 @@
 //! One run: the loop over events, with every invariant checked after each.
 
 use milena_metadata::PartitionRegistration;
-use milena_partition::PartitionCore;
+use milena_partition::{PartitionCore, SEQUENCE_GAPS_MS};
 use milena_protocol::LeaderEpoch;
 use rand::Rng;
 
@@ -124,7 +124,9 @@ impl Simulation {
                 if self.is_whole() {
                     return Ok(());
                 }
-                if self.world.now > self.heals_at + CONVERGES_WITHIN_MS {
+                // A new leader gives its final answer to a gap in a sequence only after this time.
+                let held_ms = if self.producers.iter().any(|it| it.is_held_back) { SEQUENCE_GAPS_MS } else { 0 };
+                if self.world.now > self.heals_at + CONVERGES_WITHIN_MS + held_ms {
                     return Err(Violation { invariant: "converges", text: self.describe() });
                 }
             }

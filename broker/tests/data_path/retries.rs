@@ -10,7 +10,8 @@ use milena_protocol::records::BatchBuilder;
 use super::node::Node;
 use crate::client::topic_name;
 
-/// A producer's first batch met no topic, and the second one came just after the topic: it was taken for the first.
+/// A producer's first batch met no topic, and the second one came just after the topic: it was taken for the first. In a topic that
+/// is created again, the first sequence is above 0.
 #[test]
 fn no_batch_overtakes_a_first_one_whose_topic_was_unknown() {
     let node = Node::new(1);
@@ -23,14 +24,16 @@ fn no_batch_overtakes_a_first_one_whose_topic_was_unknown() {
         producer.produce(topic, 0, builder.build().unwrap().freeze())
     };
 
-    // A refusal is remembered for a second, and a busy machine may need longer to create a topic.
-    let guarded = (0..20).map(|attempt| format!("t{attempt}")).find(|topic| {
-        assert_eq!(send(topic, 0).0, unknown);
-        admin.create_topic(topic, 1, &[]);
-        send(topic, 1).0 == unknown
-    });
-    let topic = guarded.expect("the second batch is refused like the first");
-    assert_eq!([send(&topic, 0), send(&topic, 1)], [(0, 0), (0, 1)]);
+    for first in [0, 50] {
+        // A refusal is remembered for a second, and a busy machine may need longer to create a topic.
+        let guarded = (0..20).map(|attempt| format!("t{first}-{attempt}")).find(|topic| {
+            assert_eq!(send(topic, first).0, unknown);
+            admin.create_topic(topic, 1, &[]);
+            send(topic, first + 1).0 == unknown
+        });
+        let topic = guarded.expect("the second batch is refused like the first");
+        assert_eq!([send(&topic, first), send(&topic, first + 1)], [(0, 0), (0, 1)]);
+    }
 }
 
 /// librdkafka never asked again after NOT_COORDINATOR without partitions, and read nothing.

@@ -15,6 +15,7 @@ mod moves;
 mod outages;
 mod pauses;
 mod returned;
+mod sequences;
 mod tiered;
 
 use std::collections::BTreeMap;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
 use milena_metadata::record::{PartitionRecord, Record, RegisterBrokerRecord};
-use milena_protocol::Timestamp;
 use uuid::Uuid;
 
 use super::*;
@@ -497,4 +496,29 @@ fn a_log_with_a_later_epoch_is_led_only_in_a_still_later_one() {
 
     assert_eq!(test.metadata(&registration(1, 13, 8, &[1, 2])).start_leader_epoch, Some(13));
     assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (None, Ok(13)));
+}
+
+#[test]
+fn a_gap_in_a_sequence_waits_only_after_a_change_of_the_leader() {
+    let (alone, all) = (&[1][..], &[1, 2, 3][..]);
+    // Each step has a leader, its epoch and the replicas.
+    for (case, steps, waits) in [
+        ("a new topic", vec![(1, 0, all)], false),
+        ("a new epoch of the first leader", vec![(1, 0, all), (1, 1, all)], false),
+        ("a restart of the only replica", vec![(-1, 1, alone), (1, 2, alone)], false),
+        ("an election", vec![(2, 0, all), (1, 1, all)], true),
+        ("an election after a start", vec![(1, 4, all)], true),
+        ("an epoch that was missed", vec![(1, 0, all), (1, 2, all)], true),
+        ("a new epoch just after an election", vec![(2, 0, all), (1, 1, all), (1, 2, alone)], true),
+        ("a move of the only replica", vec![(2, 0, all), (1, 1, alone)], true),
+    ] {
+        let mut test = Test::new(i64::MAX);
+        for (leader, epoch, replicas) in steps {
+            let registration = registration(leader, epoch, epoch, replicas);
+            _ = test.metadata(&PartitionRegistration { replicas: registration.isr.clone(), ..registration });
+        }
+        let writer = TransactionalWriter { producer_id: 7, producer_epoch: 0, base_sequence: 2 };
+        let mut check = |ms| test.core.check_sequence(writer, || Some((0, 0)), || test.now + ms);
+        assert_eq!((check(0).is_err(), check(crate::SEQUENCE_GAPS_MS)), (waits, Ok(())), "{case}");
+    }
 }

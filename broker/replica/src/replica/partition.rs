@@ -285,6 +285,10 @@ impl Partition {
         }
         let (mut log, leader_epoch) = locked?;
         self.admit(&log, || prepared.writer(), now)?;
+        if let Some(writer) = prepared.writer() {
+            let monotonic = || self.host.with_context(|context| context.now);
+            self.core.lock().check_sequence(writer, || log.last_sequence(writer.producer_id), monotonic)?;
+        }
         if let Some(first_offset) = at.filter(|at| *at != log.log_end_offset()) {
             let unexpected = UnexpectedAppendOffset { first_offset, log_end_offset: log.log_end_offset() };
             return Err(AppendError::from(unexpected).into());

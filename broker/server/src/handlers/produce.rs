@@ -43,7 +43,7 @@ use super::{Reply, encode};
 use crate::node::Node;
 use milena_metadata::decide::is_internal;
 use milena_replica::metrics::traffic::Counted;
-use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Partition};
+use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Partition, PartitionError};
 
 /// First version whose records are batches.
 const BATCHES: i16 = 3;
@@ -340,6 +340,10 @@ async fn append(
 
 fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> Refusal {
     let error = match failure {
+        AppendFailure::Partition(PartitionError::Refused(milena_partition::Refusal::EarlierBatchExpected)) => {
+            let message = "The leader has changed, and expects an earlier batch of this producer first.";
+            return Refusal { message: Some(message.to_owned()), ..ResponseError::NotEnoughReplicas.into() };
+        }
         AppendFailure::Partition(error) => return code_of(error).into(),
         AppendFailure::Log(error) => error,
     };

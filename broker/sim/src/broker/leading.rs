@@ -7,7 +7,7 @@ use milena_partition::{AckWait, FetchAnswer, FollowerFetch, Published, ReadPosit
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::error::ProducerStateError;
-use milena_storage::{AppendError, AppendOrigin, Reason};
+use milena_storage::{AppendError, AppendOrigin, Prepared, Reason};
 use rand::Rng;
 
 use super::{Process, SEGMENT_BYTES};
@@ -116,12 +116,18 @@ impl Process {
         world: &mut World,
     ) -> Result<Option<AckWait>, ProduceError> {
         let leader_epoch = self.core.check_append(None, append.acks).map_err(ProduceError::Refused)?;
-        let records = BytesMut::from(records);
+        let (records, log) = (BytesMut::from(records), &self.log);
+        let prepared = Prepared::new(records, log.topic_partition(), log.config(), AppendOrigin::Client, world.now);
+        if let Some(writer) = prepared.writer() {
+            let checked = self.core.check_sequence(writer, || log.last_sequence(writer.producer_id), || world.now);
+            checked.map_err(ProduceError::Refused)?;
+        }
+
         let first = append.values.first().copied().unwrap_or_default();
         let (producer, _) = Record::origin(first);
         let is_known = !Producer::is_idempotent(producer)
             || self.log.active_producers().iter().any(|active| active.producer_id == producer as i64);
-        let appended = self.log.append_as_leader(records, leader_epoch, AppendOrigin::Client, world.now);
+        let appended = self.log.append_prepared(prepared, leader_epoch);
         let info = appended.map_err(|error| match error {
             AppendError::Producer(ProducerStateError::OutOfOrderSequence(error)) => ProduceError::OutOfOrderSequence {
                 sequence: error.sequence,

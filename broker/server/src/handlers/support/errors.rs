@@ -79,7 +79,9 @@ pub(crate) fn code_of_refusal(refusal: Refusal) -> ResponseError {
         Refusal::Offline => ResponseError::KafkaStorageError,
         Refusal::FencedLeaderEpoch => ResponseError::FencedLeaderEpoch,
         Refusal::UnknownLeaderEpoch => ResponseError::UnknownLeaderEpoch,
-        Refusal::NotEnoughReplicas | Refusal::MirrorStopping => ResponseError::NotEnoughReplicas,
+        Refusal::NotEnoughReplicas | Refusal::EarlierBatchExpected | Refusal::MirrorStopping => {
+            ResponseError::NotEnoughReplicas
+        }
         Refusal::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
         Refusal::OffsetOutOfRange => ResponseError::OffsetOutOfRange,
         Refusal::OffsetNotAvailable => ResponseError::OffsetNotAvailable,

@@ -4,8 +4,10 @@
 //! that has changed, the second is out of order. librdkafka then raises its epoch, and so duplicates every batch whose outcome it
 //! does not know, in all partitions. With the first batch's error it only tries again.
 //!
-//! Behind a producer's very first batch, Kafka even accepts the second: any sequence number may begin. librdkafka then reports
-//! the first one as delivered, too, although it is lost.
+//! If the log does not know the producer, Kafka even accepts the second batch: any sequence number may begin. librdkafka then
+//! reports the first one as delivered, too, although it is lost.
+//!
+//! This covers one connection to one leader. `milena_partition` has the rule for a change of the leader (`sequence_gaps`).
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,6 +17,7 @@ use kafka_protocol::ResponseError::{
     KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower, OutOfOrderSequenceNumber, UnknownTopicId,
     UnknownTopicOrPartition,
 };
+use milena_partition::is_after;
 use milena_protocol::ProducerId;
 use uuid::Uuid;
 
@@ -42,23 +45,26 @@ pub(crate) type Sequence = Option<(ProducerId, i32)>;
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     last: BTreeMap<(Uuid, i32), (i16, Duration)>,
-    /// The producers whose batch with sequence number 0 was among the refused.
-    without_first: BTreeMap<(Uuid, i32), ProducerId>,
+    /// The producer and the base sequence of the refused batch, until it or an earlier one is sent again.
+    awaited: BTreeMap<(Uuid, i32), (ProducerId, i32)>,
     next_sweep: Duration,
 }
 
 impl Refusals {
-    /// Returns an error code if this producer's batch with sequence 0 was refused and has not been sent again.
+    /// Returns an error code if an earlier batch of this producer was refused and has not been sent again.
     pub(crate) fn overtaking(
         &mut self,
         partition: (Uuid, i32),
         sequence: Sequence,
         now: impl FnOnce() -> Duration,
     ) -> Option<i16> {
-        let (_, number) = sequence.filter(|(producer, _)| self.without_first.get(&partition) == Some(producer))?;
-        let code = self.last.get(&partition).filter(|(_, until)| number != 0 && now() < *until).map(|(code, _)| *code);
+        let (producer, number) = sequence?;
+        let (_, refused) = *self.awaited.get(&partition).filter(|(awaited, _)| *awaited == producer)?;
+        // A new epoch of the producer begins at 0.
+        let is_later = number != 0 && is_after(number, refused);
+        let code = self.last.get(&partition).filter(|(_, until)| is_later && now() < *until).map(|(code, _)| *code);
         if code.is_none() {
-            self.without_first.remove(&partition);
+            self.awaited.remove(&partition);
         }
         code
     }
@@ -67,7 +73,7 @@ impl Refusals {
     pub(crate) fn code(&mut self, partition: (Uuid, i32), sequence: Sequence, code: i16, now: Duration) -> i16 {
         if now >= self.next_sweep {
             self.last.retain(|_, (_, until)| now < *until);
-            self.without_first.retain(|partition, _| self.last.contains_key(partition));
+            self.awaited.retain(|partition, _| self.last.contains_key(partition));
             self.next_sweep = now + REMEMBERED_FOR;
         }
 
@@ -76,8 +82,8 @@ impl Refusals {
         let is_unknown = [UnknownTopicOrPartition, UnknownTopicId].iter().any(|error| error.code() == code);
         if is_unavailable || (is_unknown && sequence.is_some() && self.last.len() < PARTITIONS_MAX) {
             self.last.insert(partition, (code, now + REMEMBERED_FOR));
-            if let Some((producer, 0)) = sequence {
-                self.without_first.insert(partition, producer);
+            if let Some(sequence) = sequence {
+                self.awaited.insert(partition, sequence);
             }
         }
 
@@ -105,13 +111,24 @@ mod tests {
         }
     }
 
+    /// A producer continues its sequence in a topic that is created again.
+    #[test]
+    fn a_refused_batch_holds_back_later_ones_whatever_its_sequence() {
+        let (partition, unknown) = ((Uuid::nil(), 0), UnknownTopicOrPartition.code());
+        for (number, expected) in [(51, Some(unknown)), (50, None), (49, None), (0, None)] {
+            let mut refusals = Refusals::default();
+            refusals.code(partition, Some((7, 50)), unknown, Duration::ZERO);
+            assert_eq!(refusals.overtaking(partition, Some((7, number)), || Duration::ZERO), expected, "{number}");
+        }
+    }
+
     #[test]
     fn invented_partitions_take_bounded_memory() {
         let mut refusals = Refusals::default();
         for index in 0..2 * PARTITIONS_MAX as i32 {
             refusals.code((Uuid::nil(), index), Some((7, 0)), UnknownTopicOrPartition.code(), Duration::ZERO);
         }
-        assert_eq!([refusals.last.len(), refusals.without_first.len()], [PARTITIONS_MAX; 2]);
+        assert_eq!([refusals.last.len(), refusals.awaited.len()], [PARTITIONS_MAX; 2]);
     }
 
     #[test]
