@@ -4,17 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey, BrokerId, ElectLeadersRequest,
-    ElectLeadersResponse, TopicName,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse, ApiKey, BrokerId, ElectLeadersRequest, ElectLeadersResponse, TopicName,
 };
+use kafka_protocol::protocol::StrBytes;
 use milena_metadata::decide::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::world::Kind;
-use crate::{produce, transactions};
+use crate::{files, produce, transactions};
 
 /// With their numbers of partitions.
 const TOPICS: [(&str, i32); 4] = [
@@ -76,9 +79,40 @@ pub(crate) async fn copy_twice(cluster: &Cluster, client: &mut Client) {
     }
 }
 
-pub(crate) async fn assign(client: &mut Client, (name, partition): (&'static str, i32), replicas: &[BrokerId]) {
+/// Moves one replica after the other to its broker's other log dir, until nothing breaks any more.
+pub(crate) async fn move_between_log_dirs(cluster: Arc<Cluster>) {
+    let mut client = produce::client(cluster.world.brokers);
+    while !cluster.history.lock().is_calm {
+        tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX))).await;
+        let broker = rand::random_range(1..=cluster.world.brokers);
+        let Some(request) = any_move(&cluster, broker) else { continue };
+        let answer = client.ask::<AlterReplicaLogDirsResponse>(broker, ApiKey::AlterReplicaLogDirs, 2, &request).await;
+        tracing::info!("broker {broker} is asked to move a replica to another log dir: {}", answer.is_ok());
+    }
+}
+
+/// A request that moves a replica with records. Larger replicas are chosen more often.
+fn any_move(cluster: &Cluster, broker: i32) -> Option<AlterReplicaLogDirsRequest> {
+    let replicas = cluster.machine(broker).node()?.replicas.all();
+    let replica = replicas.choose_weighted(&mut rand::rng(), |it| it.reader().size_in_bytes().isqrt()).ok()?;
+    let (name, log_dir) = (&replica.topic_partition, files::log_dirs(&cluster.world).get(1 - replica.log_dir())?);
+    let topic =
+        AlterReplicaLogDirTopic::default().with_name(topic_name(&name.topic)).with_partitions(vec![name.partition]);
+    let dir = AlterReplicaLogDir::default().with_path((*log_dir).into()).with_topics(vec![topic]);
+    Some(AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]))
+}
+
+/// Asks once to let the first replica of a partition lead.
+pub(crate) async fn elect_preferred(client: &mut Client, (name, partition): (&str, i32)) {
+    let wanted = TopicPartitions::default().with_topic(topic_name(name)).with_partitions(vec![partition]);
+    let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![wanted])).with_timeout_ms(2_000);
+    let answer = client.ask_any::<ElectLeadersResponse>(ApiKey::ElectLeaders, 2, &request).await;
+    tracing::info!("the preferred replica of {name}-{partition} leads: {}", answer.is_ok());
+}
+
+pub(crate) async fn assign(client: &mut Client, (name, partition): (&str, i32), replicas: &[BrokerId]) {
     let row = ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas.to_vec()));
-    let topic = ReassignableTopic::default().with_name(TopicName(name.into())).with_partitions(vec![row]);
+    let topic = ReassignableTopic::default().with_name(topic_name(name)).with_partitions(vec![row]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let answer: std::io::Result<AlterPartitionReassignmentsResponse> =
         client.ask_any(ApiKey::AlterPartitionReassignments, 0, &request).await;
@@ -87,4 +121,8 @@ pub(crate) async fn assign(client: &mut Client, (name, partition): (&'static str
         rows.map(|row| row.error_code).find(|code| *code != 0).unwrap_or(answer.error_code)
     });
     tracing::info!("{name}-{partition} moves to {replicas:?}: {code:?}");
+}
+
+fn topic_name(name: &str) -> TopicName {
+    TopicName(StrBytes::from_string(name.to_owned()))
 }

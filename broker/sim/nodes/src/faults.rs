@@ -12,12 +12,12 @@ use tokio::time::sleep;
 
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::files::{CONTROLLER_PORT, PORT};
-use crate::network;
 use crate::trouble::{Lasting, Trouble};
 use crate::world::{Kind, up_to};
+use crate::{aim, network};
 
 /// A kind that stands here twice is twice as frequent.
-const KINDS: [Kind; 15] = [
+const KINDS: [Kind; 17] = [
     Kind::Kill,
     Kind::Kill,
     Kind::PowerCut,
@@ -33,6 +33,8 @@ const KINDS: [Kind; 15] = [
     Kind::RefusingPort,
     Kind::FailingNames,
     Kind::Outage,
+    Kind::PausedProcess,
+    Kind::PausedProcess,
 ];
 /// Longer than `broker.session.timeout.ms`, so that some nodes are given up and others are not.
 const USUAL_LENGTH_MAX: Duration = Duration::from_secs(15);
@@ -49,28 +51,36 @@ pub(crate) async fn run(cluster: Arc<Cluster>) -> usize {
     while waits && cluster.history.lock().batches.is_empty() && !cluster.trouble_left().is_zero() {
         sleep(LOOK_AGAIN).await;
     }
-    run_at_once(cluster).await
+    let (random, aimed) = tokio::join!(at_random(&cluster, aim::time_alone(&cluster.world)), aim::run(&cluster));
+    random + aimed
 }
 
-/// The same without waiting for the first records.
+/// The same without waiting for the first records, and with random faults to the end.
 pub(crate) async fn run_at_once(cluster: Arc<Cluster>) -> usize {
+    let (random, aimed) = tokio::join!(at_random(&cluster, Duration::ZERO), aim::run(&cluster));
+    random + aimed
+}
+
+/// These faults end so much `earlier` than the trouble.
+async fn at_random(cluster: &Cluster, earlier: Duration) -> usize {
+    let time_left = || cluster.trouble_left().saturating_sub(earlier);
     let kinds: Vec<Kind> = KINDS.into_iter().filter(|kind| cluster.world.has(*kind)).collect();
     let (mut faults, mut count) = (JoinSet::new(), 0);
     loop {
         while faults.len() >= cluster.world.faults_max {
             faults.join_next().await;
         }
-        sleep(up_to(cluster.world.pause_max).min(cluster.trouble_left())).await;
-        if cluster.trouble_left().is_zero() {
+        sleep(up_to(cluster.world.pause_max).min(time_left())).await;
+        if time_left().is_zero() {
             faults.join_all().await;
             return count;
         }
         let Some(&kind) = kinds.choose(&mut rand::rng()) else { continue };
 
-        let targets = if kind == Kind::Outage { (1..=cluster.world.nodes).collect() } else { vec![target(&cluster)] };
+        let targets = if kind == Kind::Outage { (1..=cluster.world.nodes).collect() } else { vec![target(cluster)] };
         for id in targets {
-            let troubles = begin(&cluster, kind, id);
-            let length = length(&cluster, kind).min(cluster.trouble_left());
+            let troubles = begin(cluster, kind, id);
+            let length = length(cluster, kind).min(time_left());
             faults.spawn(async move {
                 sleep(length).await;
                 drop(troubles);
@@ -118,7 +128,8 @@ pub(crate) fn length(cluster: &Cluster, kind: Kind) -> Duration {
     }
 }
 
-fn begin(cluster: &Cluster, kind: Kind, id: i32) -> Vec<Lasting> {
+/// Breaks a node. Dropping the result repairs it.
+pub(crate) fn begin(cluster: &Cluster, kind: Kind, id: i32) -> Vec<Lasting> {
     let (world, machine) = (&cluster.world, cluster.machine(id));
     tracing::info!("FAULT {kind:?} of node {}", machine.host);
     match kind {
@@ -135,6 +146,7 @@ fn begin(cluster: &Cluster, kind: Kind, id: i32) -> Vec<Lasting> {
             machine.terminate();
             vec![Trouble::Down(id).begin()]
         }
+        Kind::PausedProcess => vec![Trouble::Paused(id).begin()],
         Kind::Cut => cut(id, world.nodes),
         Kind::Jitter => vec![Trouble::Jitter(id).begin()],
         Kind::Clock => {

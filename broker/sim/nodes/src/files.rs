@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::host::{COPY, SOURCE};
 use crate::network::name;
 use crate::world::{Crashes, Kind, Quorum, World};
-use crate::{host, share, tiering};
+use crate::{host, large, share, tiering};
 
 /// Where clients and other brokers reach a broker.
 pub(crate) const PORT: u16 = 9092;
@@ -62,11 +62,12 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     let share = if world.has(Kind::ShareGroups) { share::properties(world) } else { String::new() };
     let tiering = if world.has(Kind::Tiering) { tiering::PROPERTIES } else { "" };
     let rolling = if world.has(Kind::RemovedFiles) { "log.roll.ms=3000\n" } else { "" };
+    let large = large::properties(world);
     let log_dirs = log_dirs(world).join(",");
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={log_dirs}\n{rolling}{aging}{retention}{share}{tiering}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={log_dirs}\n{rolling}{aging}{retention}{share}{tiering}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),

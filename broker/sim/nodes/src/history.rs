@@ -25,6 +25,8 @@ pub(crate) struct History {
     read: BTreeMap<(i32, i64), Value>,
     /// Acknowledged with `acks=all`, and not taken by a fault since.
     pub(crate) batches: Vec<Batch>,
+    /// The keys of the acknowledged records of the large partitions, by topic and offset. A key leaves before it is written again.
+    pub(crate) large: BTreeMap<&'static str, BTreeMap<i64, Vec<u8>>>,
     /// The batches that a fault has left after a gap in every log that has them.
     pub(crate) after_gaps: Vec<Batch>,
     /// How often a fault has taken something from a disk.

@@ -29,7 +29,12 @@ pub(crate) fn current() -> i32 {
 
 /// The site whose code runs now.
 pub(crate) fn site() -> i32 {
-    current() / SITE_SIZE * SITE_SIZE
+    site_of(current())
+}
+
+/// The site of a host. It is also the host of that site's clients.
+pub(crate) fn site_of(host: i32) -> i32 {
+    host / SITE_SIZE * SITE_SIZE
 }
 
 /// The host of a node at this site. The number of a host at any site stays as it is.
@@ -58,6 +63,8 @@ pub(crate) struct Host {
     runtime: Runtime,
     main: JoinHandle<()>,
     span: Span,
+    /// The time that has passed since it was paused.
+    missed: Duration,
 }
 
 impl Host {
@@ -65,14 +72,22 @@ impl Host {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime without IO needs nothing from the system");
         let span = if id % SITE_SIZE == CLIENTS { Span::none() } else { tracing::info_span!("node", id) };
-        Self { id, main: runtime.spawn(main), runtime, span }
+        Self { id, main: runtime.spawn(main), runtime, span, missed: Duration::ZERO }
     }
 
     /// Runs all tasks until `tick` has passed.
-    pub(crate) fn step(&self, tick: Duration) {
+    pub(crate) fn step(&mut self, tick: Duration) {
         CURRENT.store(self.id, Ordering::Relaxed);
         let _entered = (self.span.enter(), self.runtime.enter());
+        if !self.missed.is_zero() {
+            self.runtime.block_on(tokio::time::advance(std::mem::take(&mut self.missed)));
+        }
         self.runtime.block_on(tokio::time::sleep(tick));
+    }
+
+    /// Lets `tick` pass without running a task. At the next step, all timers that are due by then fire at once.
+    pub(crate) fn skip(&mut self, tick: Duration) {
+        self.missed += tick;
     }
 
     pub(crate) fn has_ended(&self) -> bool {

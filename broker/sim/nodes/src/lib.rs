@@ -5,6 +5,7 @@
 #![expect(clippy::print_stdout, reason = "it is a command")]
 
 mod administrator;
+mod aim;
 mod checks;
 mod client;
 mod cluster;
@@ -14,6 +15,7 @@ mod faults;
 mod files;
 mod history;
 mod host;
+mod large;
 mod mirror;
 mod network;
 mod node;
@@ -34,6 +36,7 @@ mod tiering;
 mod topics;
 mod trace;
 mod transactions;
+mod trap;
 mod trouble;
 mod volume;
 mod wire;
@@ -100,9 +103,10 @@ fn run_one(arguments: &Arguments) -> bool {
     match result {
         Ok(outcome) => {
             println!(
-                "test seed {seed}: {} faults in {:.0} s, {} batches acknowledged, digest {:016x} ... ok",
+                "test seed {seed}: {} faults in {:.0} s, aimed hits {:?}, {} batches acknowledged, digest {:016x} ... ok",
                 outcome.faults,
                 outcome.simulated.as_secs_f64(),
+                aim::hits(),
                 outcome.batches,
                 trace::digest()
             );

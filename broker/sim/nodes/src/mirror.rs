@@ -20,6 +20,7 @@ use tokio::time::sleep;
 
 use self::operator::Operator;
 use self::pair::Pair;
+pub(crate) use self::source::AGING;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::history::History;
@@ -31,7 +32,7 @@ use crate::world::{Choice, Kind, World, up_to};
 use crate::{administrator, checks, consume, faults, process, produce, recreation, store, transactions};
 
 /// These kinds lose acknowledged records, or have clients and accidents that concern only one cluster.
-const LEFT_OUT: [Kind; 13] = [
+const LEFT_OUT: [Kind; 14] = [
     Kind::UnsyncedPowerCuts,
     Kind::LostLogs,
     Kind::Restores,
@@ -40,6 +41,7 @@ const LEFT_OUT: [Kind; 13] = [
     Kind::Throttles,
     Kind::WideTransactions,
     Kind::ShareGroups,
+    Kind::LargePartitions,
     Kind::WrongMounts,
     Kind::RemovedFiles,
     Kind::MovedPartitions,
@@ -69,8 +71,8 @@ pub(crate) fn run(seed: u64, choice: &Choice) -> Result<Outcome, String> {
     });
 
     let pair = Pair::new(source, copy);
-    let clients = Host::start(COPY, Box::pin(outside(Arc::clone(&pair))));
-    simulate(&pair, &clients).map_err(|violation| format!("{violation}\n{}", pair.report()))?;
+    let mut clients = Host::start(COPY, Box::pin(outside(Arc::clone(&pair))));
+    simulate(&pair, &mut clients).map_err(|violation| format!("{violation}\n{}", pair.report()))?;
 
     let (source, copy) = (pair.source.history.lock(), pair.copy.history.lock());
     Ok(Outcome { simulated: process::now(), batches: copy.batches.len(), faults: source.faults + copy.faults })
@@ -87,8 +89,11 @@ fn draw(seed: u64, choice: &Choice) -> (World, World) {
     (World::draw(seed, &choice), World::draw(seed ^ (1 << 62), &choice))
 }
 
-fn simulate(pair: &Pair, clients: &Host) -> Result<(), String> {
-    for tick in (0..LOOK_TICKS).cycle().take_while(|_| !clients.has_ended()) {
+fn simulate(pair: &Pair, clients: &mut Host) -> Result<(), String> {
+    for tick in (0..LOOK_TICKS).cycle() {
+        if clients.has_ended() {
+            break;
+        }
         network::step();
         for machine in pair.source.machines.iter().chain(&pair.copy.machines) {
             machine.step(TICK);
@@ -121,6 +126,9 @@ async fn outside(pair: Arc<Pair>) {
     let mut operator = Operator::new(&pair);
     tokio::spawn(checks::stored::run(copy()));
     tokio::spawn(checks::offsets::run(copy()));
+    for (_, cluster) in pair.sites() {
+        tokio::spawn(checks::promises::run(Arc::clone(cluster)));
+    }
     tokio::spawn(commands::watch_lag(Arc::clone(&pair)));
     tokio::spawn(groups::watch(Arc::clone(&pair)));
     if pair.has(Kind::UncleanElections) {
@@ -231,6 +239,9 @@ async fn check_copy(pair: &Pair) {
     pair.begin("the last checks");
     checks::served::check(&pair.copy).await;
     checks::stored::check(&pair.copy);
+    for (_, cluster) in pair.sites() {
+        checks::replicas::check(cluster).await;
+    }
     if !pair.has(Kind::ForcedStop) {
         return checks::equal::check(&pair.copy).await;
     }
@@ -286,5 +297,8 @@ async fn cut_link(pair: Arc<Pair>) {
 fn reassign(clients: &mut Clients, site: i32, cluster: &Arc<Cluster>) {
     if cluster.world.has(Kind::Reassignments) {
         clients.start("administrator", at(site, administrator::run(Arc::clone(cluster))));
+    }
+    if cluster.world.has(Kind::LogDirMoves) {
+        clients.start("log dirs", at(site, administrator::move_between_log_dirs(Arc::clone(cluster))));
     }
 }

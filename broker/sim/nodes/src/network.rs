@@ -1,13 +1,13 @@
 //! The simulated network, as the broker's sockets see it: names, ports, and connections with a delay of their own.
 //!
-//! A write never waits: buffers have no limit.
+//! The connections from one host to another share the bandwidth of that link equally.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use milena_net::socket::{Accept, Connection, Later, Network};
@@ -16,10 +16,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use crate::checks::promises::{End, Tap};
 use crate::trouble::Trouble;
 use crate::wire::Wire;
-use crate::world::{World, nearly};
-use crate::{host, process};
+use crate::world::{Capacity, World, nearly};
+use crate::{host, process, trap};
 
 /// Until TCP repeats an attempt to connect that got no answer.
 const CONNECT_AGAIN: Duration = Duration::from_secs(1);
@@ -49,9 +50,21 @@ pub(crate) fn address(id: i32) -> IpAddr {
 /// Delivers what is due.
 pub(crate) fn step() {
     let now = process::now();
-    BUSY.lock().retain(|link| {
+    let (mut busy, mut claims) = (BUSY.lock(), Vec::new());
+    for link in busy.iter() {
+        claims.extend(link.lock().iter().filter_map(|wire| wire.claim(now)));
+    }
+    let deliver = |wire: &mut Wire, other: &mut Wire| {
+        let Some(claim) = wire.claim(now) else { return Ok(()) };
+        let delivered = wire.deliver(now, claims.iter().filter(|it| **it == claim).count());
+        if wire.is_closed() {
+            other.wake_writer();
+        }
+        delivered
+    };
+    busy.retain(|link| {
         let [there, back] = &mut *link.lock();
-        if there.deliver(now).is_err() || back.deliver(now).is_err() {
+        if deliver(there, back).is_err() || deliver(back, there).is_err() {
             there.reset();
             back.reset();
         }
@@ -98,9 +111,10 @@ impl Network for Simulated {
                 sleep(CONNECT_AGAIN).await;
             }
 
-            let delay = if from == to { Duration::ZERO } else { world.draw_delay() };
+            let (delay, capacity) =
+                if from == to { (Duration::ZERO, Capacity::WIDE) } else { (world.draw_delay(), world.capacity) };
             sleep(delay).await;
-            let connected = knock(from, (to, port), delay);
+            let connected = knock(from, (to, port), delay, capacity);
             sleep(delay).await;
             connected
         })
@@ -125,21 +139,27 @@ fn hears(from: i32, to: i32) -> bool {
 }
 
 /// Gives the listener its end of a new connection, and returns the other end.
-fn knock(from: i32, (to, port): Place, delay: Duration) -> io::Result<Box<dyn Connection>> {
+fn knock(from: i32, (to, port): Place, delay: Duration, capacity: Capacity) -> io::Result<Box<dyn Connection>> {
     let is_open =
         |listener: &mpsc::UnboundedSender<_>| !listener.is_closed() && !Trouble::Refusing(to, port).is_present();
     let listener =
         LISTENERS.lock().get(&(to, port)).cloned().filter(is_open).ok_or(io::ErrorKind::ConnectionRefused)?;
 
-    let link = Arc::new(Mutex::new([Wire::new(from, to, delay), Wire::new(to, from, delay)]));
+    let link = Arc::new(Mutex::new([Wire::new(from, to, delay, capacity), Wire::new(to, from, delay, capacity)]));
     let mut links = LINKS.lock();
     links.retain(|(_, link)| link.strong_count() > 0);
     links.push(((to, port), Arc::downgrade(&link)));
 
     let caller = SocketAddr::new(address(from), rand::random_range(EPHEMERAL_PORTS));
-    let called = Connected { link: Arc::clone(&link), side: 1, address: SocketAddr::new(address(to), port) };
+    let tap = |end| Tap::new(from, port, end);
+    let called = Connected {
+        link: Arc::clone(&link),
+        side: 1,
+        address: SocketAddr::new(address(to), port),
+        tap: tap(End::Called),
+    };
     listener.send((Box::new(called), caller)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-    Ok(Box::new(Connected { link, side: 0, address: caller }))
+    Ok(Box::new(Connected { link, side: 0, address: caller, tap: tap(End::Caller) }))
 }
 
 #[derive(Debug)]
@@ -166,6 +186,7 @@ struct Connected {
     /// Index of the wire that it writes to.
     side: usize,
     address: SocketAddr,
+    tap: Option<Tap>,
 }
 
 impl Connected {
@@ -180,6 +201,7 @@ impl Connected {
 
 impl Drop for Connected {
     fn drop(&mut self) {
+        self.link.lock()[1 - self.side].drop_reader();
         self.write(Wire::close);
     }
 }
@@ -196,14 +218,34 @@ impl Connection for Connected {
 
 impl AsyncRead for Connected {
     fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let wire = &mut self.link.lock()[1 - self.side];
-        wire.poll_peek(task, buffer).map_ok(|count| wire.consume(count))
+        let this = self.get_mut();
+        let count = {
+            let wire = &mut this.link.lock()[1 - this.side];
+            let count = ready!(wire.poll_peek(task, buffer))?;
+            wire.consume(count);
+            count
+        };
+        if let Some(tap) = &mut this.tap {
+            tap.on_read(&buffer.filled()[buffer.filled().len() - count..]);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for Connected {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Poll::Ready(self.write(|wire| wire.send(bytes)).map(|()| bytes.len()))
+    fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if trap::has_killed() {
+            return Poll::Pending;
+        }
+        let this = self.get_mut();
+        let room = {
+            let [there, back] = &mut *this.link.lock();
+            ready!(if this.side == 0 { there.poll_room(task, back) } else { back.poll_room(task, there) })?
+        };
+        let bytes = &bytes[..room.min(bytes.len())];
+        let stall = this.tap.as_mut().map(|tap| tap.on_written(bytes)).unwrap_or_default();
+        this.write(|wire| wire.send(bytes, stall));
+        Poll::Ready(Ok(bytes.len()))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

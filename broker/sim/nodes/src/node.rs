@@ -17,9 +17,9 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::host::{self, Host};
-use crate::process;
 use crate::trouble::{self, Lasting, Trouble};
 use crate::world::nearly;
+use crate::{checks, process, trap};
 
 /// Until a job looks again whether its disk still hangs.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -76,11 +76,15 @@ impl Machine {
         if process.is_none() && !Trouble::Down(self.host).is_present() {
             self.stop.send_replace(false);
             self.is_starting.store(true, Ordering::Relaxed);
+            checks::promises::on_start(self.host);
             *process = Some(Host::start(self.host, Arc::clone(self).run()));
         }
-        let Some(host) = &*process else { return };
+        let Some(host) = &mut *process else { return };
+        if Trouble::Paused(self.host).is_present() {
+            return host.skip(tick);
+        }
         host.step(tick);
-        if host.has_ended() {
+        if trap::take_kill() || host.has_ended() {
             drop(process);
             self.crash(Crash::Process);
         }
@@ -185,6 +189,9 @@ impl Machine {
 
     /// Only an accident is a reason to end.
     fn complain(&self, reason: String) {
+        if trap::has_killed() {
+            return;
+        }
         assert!(Trouble::Accident(self.id).is_present(), "healthy node {} is refused or fails: {reason}", self.host);
         tracing::warn!("the process ends: {reason}");
         *self.complaint.lock() = Some((reason, Trouble::Down(self.id).begin()));
@@ -196,7 +203,7 @@ impl Machine {
         let gives_up = process::now() + config.quorum.registration_timeout;
         let mut stop = self.stop.subscribe();
 
-        let broker = match Broker::start_in(config, Arc::new(self.disk()), env).await {
+        let broker = match Broker::start_in(config, Arc::new(trap::Watched(self.disk())), env).await {
             Ok(broker) => broker,
             // As in Kafka, a start ends when it finds no controller. The checks notice if it should have found one.
             Err(error @ (StartError::Refused(_) | StartError::Registration(_) | StartError::DuplicateBroker(_)))

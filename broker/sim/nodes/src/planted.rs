@@ -11,7 +11,8 @@ const VARIABLE: &str = "MILENA_PLANTED_BUG";
 /// A bug that needs several nodes to show. `docs/planted-bugs.md` lists them.
 struct Planted {
     bug: &'static str,
-    /// The kinds of trouble that show it. Seeds with all their kinds find it too, but take longer.
+    /// The kinds of trouble that show it. Seeds with all their kinds find it too, but take longer. Without any, each seed
+    /// draws its own.
     kinds: &'static [Kind],
     /// The search begins here. A change of the broker changes what a seed does, and then the search goes on.
     seed: u64,
@@ -19,16 +20,16 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 25] = [
+const BUGS: [Planted; 26] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 12, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 14, words: "says that it could be" },
-    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 44, words: "is refused" },
+    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 69, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 6, words: "no progress" },
     Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 12, words: "still acknowledges" },
     Planted {
         bug: "LeadWithEmptyDisk",
         kinds: &[Kind::Outage, Kind::EmptyDisk, Kind::UnsyncedPowerCuts],
-        seed: 12,
+        seed: 13,
         words: "the last copy",
     },
     Planted { bug: "ForgetAbsentReplicas", kinds: &[Kind::Compaction, Kind::Stop], seed: 1, words: "the replica of" },
@@ -42,7 +43,7 @@ const BUGS: [Planted; 25] = [
     Planted {
         bug: "ForgetHighWatermark",
         kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
-        seed: 72,
+        seed: 78,
         words: "fall on broker",
     },
     Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
@@ -70,6 +71,7 @@ const BUGS: [Planted; 25] = [
     Planted { bug: "AcceptAnyStore", kinds: &[Kind::Tiering, Kind::StoreAccidents], seed: 0, words: "and gone" },
     Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 12, words: "keeps tiered" },
     Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
+    Planted { bug: "RowAnswersNewestFetch", kinds: &[], seed: 22, words: "read for another position" },
 ];
 
 /// The bugs that need two clusters. These kinds make a scenario that shows the bug in most seeds.

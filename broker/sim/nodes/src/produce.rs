@@ -39,7 +39,13 @@ pub(crate) fn client(brokers: i32) -> Client {
 pub(crate) async fn run(id: u32, cluster: Arc<Cluster>) {
     let mut client = client(cluster.world.brokers);
     client.create_topic(PARTITIONS, &[]).await;
-    let producer = loop {
+    let producer = init(&mut client).await;
+    write(id, cluster, client, producer).await;
+}
+
+/// Asks until it gets a producer id and its epoch.
+pub(crate) async fn init(client: &mut Client) -> (i64, i16) {
+    loop {
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
         match client.ask_any::<InitProducerIdResponse>(ApiKey::InitProducerId, 4, &request).await {
             Ok(answer) if answer.error_code == 0 => break (answer.producer_id.0, answer.producer_epoch),
@@ -48,11 +54,10 @@ pub(crate) async fn run(id: u32, cluster: Arc<Cluster>) {
                 client.sent_away().await;
             }
         }
-    };
-    write(id, cluster, client, producer).await;
+    }
 }
 
-/// The same for a producer that has its id and its epoch.
+/// As [`run`], for a producer that has its id and its epoch.
 pub(crate) async fn write(
     id: u32,
     cluster: Arc<Cluster>,

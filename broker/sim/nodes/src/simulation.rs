@@ -14,8 +14,8 @@ use crate::produce::PARTITIONS;
 use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
-    administrator, checks, configs, consume, faults, offsets, operator, past, plain, process, produce, recreation,
-    share, spanning, store, tiering, topics, transactions,
+    administrator, aim, checks, configs, consume, faults, large, offsets, operator, past, plain, process, produce,
+    recreation, share, spanning, store, tiering, topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -50,8 +50,9 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     let (patience, world) = (world.patience(), Arc::new(world));
     milena_net::socket::replace(Box::new(Simulated([(CLIENTS, Arc::clone(&world))].into())));
     milena_store::replace(Arc::new(store::Simulated));
-    let cluster = Cluster::new(world, History::of(PRODUCERS as usize), patience * TROUBLE);
-    let clients = Host::start(CLIENTS, outside(Arc::clone(&cluster)));
+    let calm_at = patience * TROUBLE + aim::time_alone(&world);
+    let cluster = Cluster::new(world, History::of(PRODUCERS as usize), calm_at);
+    let mut clients = Host::start(CLIENTS, outside(Arc::clone(&cluster)));
 
     while !clients.has_ended() {
         network::step();
@@ -89,6 +90,7 @@ async fn outside(cluster: Arc<Cluster>) {
     tokio::spawn(checks::offsets::run(shared()));
     tokio::spawn(checks::progress::run(shared()));
     tokio::spawn(checks::deposed::run(shared()));
+    tokio::spawn(checks::promises::run(shared()));
 
     let mut clients = Clients::default();
     clients.start("operator", operator::run(shared()));
@@ -115,6 +117,12 @@ async fn outside(cluster: Arc<Cluster>) {
         if world.has(Kind::Recreations) {
             clients.start("recreations", recreation::run(shared()));
         }
+        if world.has(Kind::LargePartitions) {
+            tokio::spawn(checks::replicas::run(shared()));
+            for topic in large::TOPICS {
+                clients.start("large partition", large::run(shared(), topic));
+            }
+        }
     } else {
         // The other clients rely on every acknowledgement.
         (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
@@ -124,6 +132,9 @@ async fn outside(cluster: Arc<Cluster>) {
         }
     }
 
+    if world.has(Kind::LogDirMoves) {
+        clients.start("log dirs", administrator::move_between_log_dirs(shared()));
+    }
     if world.has(Kind::Tiering) {
         tokio::spawn(store::run(shared()));
         tiering::topics(world).for_each(|topic| clients.start("tiering", tiering::switch_on(shared(), topic)));
@@ -148,6 +159,7 @@ async fn outside(cluster: Arc<Cluster>) {
         clients.0.join_next().await;
     }
     checks::stored::check(&cluster);
+    checks::replicas::check(&cluster).await;
     if is_strict {
         checks::equal::check(&cluster).await;
     }

@@ -3,7 +3,7 @@
 //! After an accident, it also refuses uploads or removals or lacks an object, and a node may have a store of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +33,9 @@ static STATE: Mutex<State> = Mutex::new(State {
     late: Vec::new(),
     failed_at: None,
 });
+
+/// The objects that are being written, each with the host that writes it. A name lives as long as its request.
+static UPLOADS: Mutex<Vec<(i32, Weak<str>)>> = Mutex::new(Vec::new());
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -112,6 +115,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 /// Whether it has an object.
 pub(crate) fn is_used() -> bool {
     STATE.lock().stores.values().any(|objects| !objects.is_empty())
+}
+
+/// The names of the objects that a host is writing now.
+pub(crate) fn uploads(host: i32) -> Vec<Arc<str>> {
+    UPLOADS.lock().iter().filter(|(writer, _)| *writer == host).filter_map(|(_, name)| name.upgrade()).collect()
 }
 
 /// Whether it may be the cause of an error that a client gets now.
@@ -194,7 +202,16 @@ fn request<T: Send + 'static>(
 
 impl Store for Simulated {
     fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
-        request(vec![(name, Some(bytes))], |_, _| Some(()))
+        let (upload, mut uploads) = (Arc::<str>::from(name.as_str()), UPLOADS.lock());
+        uploads.retain(|(_, name)| name.strong_count() > 0);
+        uploads.push((host::current(), Arc::downgrade(&upload)));
+
+        let answer = request(vec![(name, Some(bytes))], |_, _| Some(()));
+        Box::pin(async move {
+            let answer = answer.await;
+            drop(upload);
+            answer
+        })
     }
 
     fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes> {

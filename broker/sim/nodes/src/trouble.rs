@@ -13,6 +13,10 @@ pub(crate) enum Trouble {
     Down(i32),
     /// The machine has no power: it neither answers nor refuses.
     Off(i32),
+    /// The process does not run.
+    Paused(i32),
+    /// One connection of the node stands still. The [trap](crate::trap) has delayed its message already.
+    Stalled(i32),
     /// Messages from the first node to the second wait, however long it takes.
     Held(i32, i32),
     /// Messages from the first node to the second are lost. TCP sends them again, and gives up after a while.
@@ -50,6 +54,8 @@ impl Trouble {
         match self {
             Self::Down(id) => Self::Down(host::of(id)),
             Self::Off(id) => Self::Off(host::of(id)),
+            Self::Paused(id) => Self::Paused(host::of(id)),
+            Self::Stalled(id) => Self::Stalled(host::of(id)),
             Self::Held(from, to) => Self::Held(host::of(from), host::of(to)),
             Self::Lost(from, to) => Self::Lost(host::of(from), host::of(to)),
             Self::Jitter(id) => Self::Jitter(host::of(id)),
@@ -65,6 +71,8 @@ impl Trouble {
             Self::Held(from, to) | Self::Lost(from, to) => from == id || to == id,
             Self::Down(node)
             | Self::Off(node)
+            | Self::Paused(node)
+            | Self::Stalled(node)
             | Self::Jitter(node)
             | Self::Refusing(node, _)
             | Self::Hanging(node)

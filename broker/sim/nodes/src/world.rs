@@ -4,6 +4,7 @@
 //! same when the broker changes.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -13,6 +14,17 @@ use rand::{Rng, SeedableRng};
 const ROUND_TRIP_MS_MAX: u64 = 400;
 const SYNC_MS_MAX: u64 = 500;
 const LOOK_UP_MS_MAX: u64 = 1_500;
+const NARROW_BYTES_PER_SECOND: RangeInclusive<usize> = 40_000..=160_000;
+const NARROW_BUFFER_BYTES: RangeInclusive<usize> = 8_192..=65_536;
+/// The size of a large answer, which other answers wait for.
+const ANSWER_BYTES: u64 = 16_384;
+
+/// The first kind needs the second.
+const BROUGHT: [(Kind, Kind); 3] = [
+    (Kind::LateGaps, Kind::Compaction),
+    (Kind::LargePartitions, Kind::NarrowLinks),
+    (Kind::LogDirMoves, Kind::LogDirs),
+];
 
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -69,6 +81,16 @@ pub(crate) enum Kind {
     ShareGroups,
     /// Topics are tiered, and their store fails, stalls and completes requests late.
     Tiering,
+    /// Links have little bandwidth, and connections have small buffers.
+    NarrowLinks,
+    /// A process is paused, while its clocks and its sockets go on.
+    PausedProcess,
+    /// Two large partitions keep moving, and consumers read them at any replica. It brings `narrow-links`.
+    LargePartitions,
+    /// An administrator moves replicas between log dirs. It brings `log-dirs`.
+    LogDirMoves,
+    /// Further faults wait for work in progress, and hit it.
+    AimedFaults,
     /// Each node has two log dirs.
     LogDirs,
     /// A node runs for a while without one of its disks, or with that of another node.
@@ -137,6 +159,20 @@ pub(crate) enum Quorum {
     Dynamic,
 }
 
+/// What the network can carry from one host to another.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Capacity {
+    /// All connections between the two hosts share it.
+    pub(crate) bytes_per_second: usize,
+    /// Maximum bytes of one connection that are written and not yet read.
+    pub(crate) buffer_bytes: usize,
+}
+
+impl Capacity {
+    /// One gigabit, with the largest send buffer of Linux.
+    pub(crate) const WIDE: Self = Self { bytes_per_second: 125_000_000, buffer_bytes: 4 << 20 };
+}
+
 /// Everything that stays the same throughout a simulation.
 #[derive(Clone, Debug)]
 pub(crate) struct World {
@@ -149,6 +185,7 @@ pub(crate) struct World {
     pub(crate) quorum: Quorum,
     pub(crate) crashes: Crashes,
     pub(crate) round_trip_max: Duration,
+    pub(crate) capacity: Capacity,
     pub(crate) sync_max: Duration,
     pub(crate) look_up_max: Duration,
     /// Between two faults.
@@ -173,11 +210,14 @@ impl Kind {
             Self::WideTransactions => 0.04,
             Self::LostLogs | Self::Restores | Self::LateGaps => 0.15,
             Self::LogDirs => 0.7,
+            Self::LargePartitions | Self::AimedFaults => 0.6,
             Self::Voters
             | Self::Throttles
             | Self::Recreations
             | Self::OldLogs
             | Self::MovedPartitions
+            | Self::NarrowLinks
+            | Self::LogDirMoves
             | Self::OlderCopies
             | Self::FullDisks
             | Self::UncleanElections
@@ -186,6 +226,7 @@ impl Kind {
             Self::Compaction => 0.4,
             Self::UnevenNetwork
             | Self::Stop
+            | Self::PausedProcess
             | Self::RefusingPort
             | Self::EmptyDisk
             | Self::Reassignments
@@ -218,19 +259,23 @@ impl World {
         let mut random = SmallRng::seed_from_u64(seed);
         let breadth = if random.random() { 1.0 } else { 0.3 };
         let mut of_accidents = SmallRng::seed_from_u64(!seed);
+        let mut of_work = SmallRng::seed_from_u64(seed ^ (1 << 63));
         let is_drawn = |kind: &Kind| match kind {
             // These take no random number, so the rest of a world is the same with and without them.
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
             kind if kind.is_of_mirrors() => choice.mirror && of_accidents.random_bool(kind.share(breadth)),
             kind if *kind >= Kind::LogDirs => seed % 2 == 1 && of_accidents.random_bool(kind.share(breadth)),
+            kind if *kind >= Kind::NarrowLinks => of_work.random_bool(kind.share(breadth)),
             kind => random.random_bool(kind.share(breadth)),
         };
         let drawn = Kind::value_variants().iter().copied().filter(is_drawn).collect();
         let mut kinds: BTreeSet<Kind> =
             if choice.only.is_empty() { drawn } else { choice.only.iter().copied().collect() };
-        if kinds.contains(&Kind::LateGaps) {
-            kinds.insert(Kind::Compaction);
+        for (kind, brought) in BROUGHT {
+            if kinds.contains(&kind) && !choice.without.contains(&kind) {
+                kinds.insert(brought);
+            }
         }
         // A restore is judged by what its backup has, so nothing else may take records meanwhile.
         let has_restores = kinds.contains(&Kind::Restores);
@@ -259,6 +304,10 @@ impl World {
         let pause_max = Duration::from_secs([2, 5, 5, 12][random.random_range(0..4)]);
         let faults_max = [1, 1, 2, 3][random.random_range(0..4)];
         let idleness = if choice.mirror { 4 } else { [1, 4, 10, 10][random.random_range(0..4)] };
+        let narrow = Capacity {
+            bytes_per_second: of_work.random_range(NARROW_BYTES_PER_SECOND),
+            buffer_bytes: of_work.random_range(NARROW_BUFFER_BYTES),
+        };
         Self {
             nodes,
             brokers,
@@ -266,6 +315,7 @@ impl World {
             quorum,
             crashes,
             round_trip_max,
+            capacity: if kinds.contains(&Kind::NarrowLinks) { narrow } else { Capacity::WIDE },
             sync_max,
             look_up_max,
             pause_max,
@@ -307,7 +357,8 @@ impl World {
 
     /// How long the nodes may take to get over a fault: a session, some elections, and the requests that follow.
     pub(crate) fn patience(&self) -> Duration {
-        Duration::from_secs(20) + (self.round_trip_max + self.sync_max) * 15 + self.look_up_max * 5
+        let transfer = Duration::from_millis(ANSWER_BYTES * 1_000 / self.capacity.bytes_per_second as u64);
+        Duration::from_secs(20) + (self.round_trip_max + transfer + self.sync_max) * 15 + self.look_up_max * 5
     }
 }
 

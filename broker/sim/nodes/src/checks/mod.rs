@@ -4,5 +4,7 @@ pub(crate) mod deposed;
 pub(crate) mod equal;
 pub(crate) mod offsets;
 pub(crate) mod progress;
+pub(crate) mod promises;
+pub(crate) mod replicas;
 pub(crate) mod served;
 pub(crate) mod stored;

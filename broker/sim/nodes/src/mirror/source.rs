@@ -26,7 +26,7 @@ use crate::world::{Kind, up_to};
 use crate::{past, process, recreation, tiering, transactions};
 
 /// Retention and DeleteRecords move the start of this topic. It is the one that is tiered.
-pub(super) const AGING: &str = "aging";
+pub(crate) const AGING: &str = "aging";
 /// This topic keeps all records. It may begin with old formats, and it takes the last records.
 pub(super) const PLAIN: &str = "plain";
 const DIVERGING: &str = "diverging";
