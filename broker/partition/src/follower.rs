@@ -241,6 +241,7 @@ mod tests {
     #[test]
     fn truncates_to_the_end_of_its_own_older_epoch_and_asks_again() {
         assert_eq!(answered(FetchAnswer::Diverging(end(3, 28)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
+        assert_eq!(answered(FetchAnswer::Diverging(end(3, 8)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
     }
 
     #[test]
@@ -273,6 +274,11 @@ mod tests {
         let (answer, empty) = (records(Some(batches(28)), 30), LogPosition { log_start_offset: 30, ..LOG });
         let action = Follower::new(1, Planted::none()).on_answer(5, &empty, &answer, |_| None);
         assert_eq!(action, FollowerAction::StartAtAndAppend(28));
+        assert_eq!(
+            answered(records(Some(batches(28)), 0), None),
+            FollowerAction::None,
+            "a log with records keeps them"
+        );
     }
 
     /// The leader had deleted its records up to 30, and knew no more that epoch 4 had ended at 29 there. The follower kept
@@ -286,6 +292,13 @@ mod tests {
             let action = follower.on_answer(5, &LOG, &records(None, log_start_offset), |_| None);
             assert_eq!(action, FollowerAction::None, "the logs had a record in common, deleted by now");
         }
+    }
+
+    #[test]
+    fn an_empty_log_at_the_leaders_start_has_no_record_in_common_with_it() {
+        let (mut follower, empty) = (Follower::new(1, Planted::none()), LogPosition { log_start_offset: 30, ..LOG });
+        assert_eq!(follower.on_answer(5, &empty, &records(None, 30), |_| None), FollowerAction::None);
+        assert!(!follower.has_common_record);
     }
 
     #[test]
@@ -310,5 +323,6 @@ mod tests {
         assert_eq!(answered(bounds(0, 20), None), FollowerAction::TruncateTo(20));
         assert_eq!(answered(bounds(40, 50), None), FollowerAction::StartAt(40));
         assert_eq!(answered(bounds(10, 50), None), FollowerAction::None);
+        assert_eq!(answered(bounds(30, 30), None), FollowerAction::None);
     }
 }

@@ -50,11 +50,12 @@ impl Leader {
 mod tests {
     use milena_metadata::record::{BrokerEndpoint, PartitionRecord, Record, RegisterBrokerRecord};
     use milena_metadata::{MetadataImage, PartitionRegistration};
+    use milena_storage::LogPosition;
     use uuid::Uuid;
 
     use super::*;
     use crate::follower::FollowerFetch;
-    use crate::planted::Planted;
+    use crate::{PartitionCore, Settings};
 
     /// Brokers 1 to 5 in the racks a, b, b, b and c; broker 4 is fenced.
     fn brokers() -> MetadataImage {
@@ -101,7 +102,10 @@ mod tests {
             eligible_leader_replicas: None,
             last_known_elr: None,
         });
-        let mut leader = Leader::new(&registration, 1, 10, &context, Planted::none());
+        let settings = Settings { min_in_sync_replicas: 1, flush_messages: i64::MAX, replica_lag_time_max_ms: 1_000 };
+        let log = LogPosition { log_start_offset: 0, log_end_offset: 10, last_epoch: 1, flushed: 0, cleaned: 0 };
+        let mut core = PartitionCore::new(1, settings, log, 0);
+        _ = core.on_metadata(&registration, &context);
         for &(replica_id, fetch_offset) in log_ends {
             let fetch = FollowerFetch {
                 replica_id,
@@ -112,9 +116,9 @@ mod tests {
                 log_start_offset,
                 cleaned: 0,
             };
-            leader.on_fetch(&fetch, 10, &context);
+            _ = core.on_follower_fetch(&fetch, None, &context).unwrap();
         }
-        leader.preferred_read_replica(1, &ClientMetadata { rack, listener: "PLAINTEXT" }, 5, &context)
+        core.preferred_read_replica(&ClientMetadata { rack, listener: "PLAINTEXT" }, 5, &context)
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! A core with brokers 1, 2 and 3 of epochs 11, 12 and 13; broker 1 is the local one.
 
+mod following;
+mod leading;
+
 use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
