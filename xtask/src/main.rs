@@ -8,6 +8,7 @@ mod fuzz;
 mod gate;
 mod kafka_diff;
 mod kafka_tests;
+mod mutants;
 mod nightly;
 mod package;
 mod parts;
@@ -202,6 +203,12 @@ enum Task {
         #[arg(long, conflicts_with = "only")]
         lint: bool,
     },
+    /// Whether the unit tests notice each change that cargo-mutants makes to the partition core and the elections.
+    Mutants {
+        /// Only the mutants that earlier runs have not caught.
+        #[arg(long)]
+        survivors: bool,
+    },
     /// Three nodes with round trips and syncs of 300 ms keep their controller, and survive a kill.
     Distant {
         /// How long they must keep it.
@@ -261,6 +268,7 @@ fn main() -> ExitCode {
             tools::Tools::install().and_then(|it| it.lint_schema_programs()).map(|()| true)
         }
         Task::Schemas { only, lint: false } => parts::schemas(only.as_deref()),
+        Task::Mutants { survivors } => mutants::run_all(survivors),
         Task::Soak { minutes } => parts::soak(minutes),
         Task::Distant { seconds } => parts::distant(seconds),
         Task::Crash { groups, rounds, seed } => parts::crash(groups, rounds, seed),
