@@ -17,8 +17,9 @@ use crate::published::Refusal;
 
 /// How long a new leader expects earlier batches: the default of `request.timeout.ms`, for which one may wait at the old leader.
 pub const SEQUENCE_GAPS_MS: Timestamp = 30_000;
-/// How long an unknown producer must offer no earlier batch. Its state may have expired, so this must not use up its retries.
-const FIRST_BATCH_MS: Timestamp = 500;
+/// How long an unknown producer must offer no earlier batch. Its state may have expired, so this must not use up its retries:
+/// Sarama has three by default, 100 ms apart.
+const FIRST_BATCH_MS: Timestamp = 150;
 /// Maximum unknown producers remembered. A client can invent any number of these. Others wait for [`SEQUENCE_GAPS_MS`].
 const PRODUCERS_MAX: usize = 4096;
 
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_forgotten_producer_begins_with_the_earliest_batch_that_it_repeats() {
-        assert_eq!(unknown([(0, 50, 0), (0, 50, 499), (0, 50, 500)]), [false, false, true]);
+        assert_eq!(unknown([(0, 50, 0), (0, 50, 149), (0, 50, 150)]), [false, false, true]);
         assert_eq!(unknown([(0, 51, 0), (0, 50, 900), (0, 51, 1_400), (0, 50, 1_400)]), [false, false, false, true]);
         assert_eq!(
             unknown([(0, 1, 0), (0, i32::MAX, 0), (0, 1, 500), (0, i32::MAX, 500)]),
