@@ -83,8 +83,9 @@ impl PartitionCore {
     /// The same partition with a bug; for the simulator.
     #[cfg(feature = "planted-bugs")]
     #[must_use]
-    pub fn with_planted(self, planted: Planted) -> PartitionCore {
-        PartitionCore { planted, ..self }
+    pub fn with_planted(mut self, planted: Planted) -> PartitionCore {
+        self.planted = planted;
+        self
     }
 
     /// The copy for readers and waiting requests.

@@ -60,6 +60,7 @@ mod tests {
     fn diverges_at_an_older_epoch_and_at_an_earlier_end() {
         assert_eq!(read_position(10, 3, 0, Some(end(3, 10))), Ok(ReadPosition::Agrees));
         assert_eq!(read_position(10, 3, 0, Some(end(2, 7))), Ok(ReadPosition::Diverges(end(2, 7))));
+        assert_eq!(read_position(10, 3, 0, Some(end(2, 12))), Ok(ReadPosition::Diverges(end(2, 12))));
         assert_eq!(read_position(10, 3, 0, Some(end(3, 9))), Ok(ReadPosition::Diverges(end(3, 9))));
     }
 

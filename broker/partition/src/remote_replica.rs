@@ -116,6 +116,16 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_a_follower_that_reaches_the_previous_end_in_the_same_incarnation_keeps_pace() {
+        for (fetch_offset, broker_epoch, keeps_pace) in [(10, 7, true), (9, 7, false), (10, 8, false)] {
+            let mut replica = RemoteReplica::new(false, 0);
+            replica.on_fetch(&fetch(5), 10, 100);
+            replica.on_fetch(&FollowerFetch { broker_epoch, ..fetch(fetch_offset) }, 20, 200);
+            assert_eq!(replica.is_caught_up(20, 200, 1_000), keeps_pace);
+        }
+    }
+
     /// The clock may have begun a moment ago.
     #[test]
     fn one_that_is_not_in_sync_is_behind_until_it_has_fetched() {
