@@ -5,7 +5,7 @@
 
 use milena_protocol::{LeaderEpoch, Offset};
 
-use crate::follower::FetchAnswer;
+use crate::follower::{FetchAnswer, FollowerFetch};
 
 /// Where a follower's log ends, and which leader it follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +16,14 @@ pub struct FetchPosition {
     pub fetch_offset: Offset,
     /// The newest epoch of its log, -1 if it has none.
     pub last_fetched_epoch: LeaderEpoch,
+}
+
+impl FollowerFetch {
+    /// The position that an answer must name.
+    pub fn position(&self) -> FetchPosition {
+        let Self { leader_epoch, fetch_offset, last_fetched_epoch, .. } = *self;
+        FetchPosition { leader_epoch, fetch_offset, last_fetched_epoch }
+    }
 }
 
 /// What a leader answered for one partition, with the batches `B`. Only

@@ -19,7 +19,6 @@ use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{LogPosition, Replicated};
 
-use crate::fetch_row::FetchPosition;
 use crate::planted::{Bug, Planted};
 
 /// What a follower asks its leader for.
@@ -39,14 +38,6 @@ pub struct FollowerFetch {
     pub log_start_offset: Offset,
     /// It has compacted everything below.
     pub cleaned: Offset,
-}
-
-impl FollowerFetch {
-    /// The position that an answer must name.
-    pub fn position(&self) -> FetchPosition {
-        let Self { leader_epoch, fetch_offset, last_fetched_epoch, .. } = *self;
-        FetchPosition { leader_epoch, fetch_offset, last_fetched_epoch }
-    }
 }
 
 /// What the leader answered.
