@@ -63,7 +63,7 @@ const BUGS: [Planted; 26] = [
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 22, words: "comes again" },
     Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 198, words: "comes again" },
-    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 99, words: "the last copy" },
+    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 107, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 5, words: "a consumer at" },
     Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 9, words: "loses its records" },
     Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 30, words: "the last copy" },
