@@ -17,6 +17,7 @@ mod best_log;
 mod configs;
 #[cfg(test)]
 mod directories;
+mod elections;
 #[cfg(test)]
 mod features;
 #[cfg(test)]

@@ -1,0 +1,57 @@
+//! Elections that find no leader: what they leave alone, and what ElectLeaders answers.
+
+use kafka_protocol::ResponseError::{EligibleLeadersNotAvailable, PreferredLeaderNotAvailable};
+use kafka_protocol::messages::ElectLeadersRequest;
+use milena_metadata::decide::Response;
+use milena_metadata::log_report::Loss;
+use milena_metadata::partition_change::PartitionChange;
+use milena_metadata::record::NO_LEADER;
+use milena_metadata::{Operation, PartitionRegistration};
+use uuid::Uuid;
+
+use crate::best_log::Outage;
+
+#[test]
+fn the_best_log_does_not_lead_while_an_absent_replica_is_in_sync_or_eligible() {
+    let outage = Outage::with_replicas(&[1, 2], &[]);
+    for (isr, elr, expected) in [(vec![], vec![1], None), (vec![1], vec![], None), (vec![], vec![], Some(2))] {
+        let partition = PartitionRegistration { leader: NO_LEADER, isr, elr, ..outage.partition() };
+        let mut change = PartitionChange::new(&partition, Uuid::nil(), 0, &|id| id == 2, 2, &outage.0.image.features);
+        change.fallback.best = Some(2);
+        assert_eq!(change.build().map(|record| record.leader), expected, "{partition:?}");
+    }
+}
+
+#[test]
+fn an_unclean_election_prefers_a_silent_replica_to_one_without_records() {
+    let mut outage = Outage::with_replicas(&[1, 2, 3], &[]);
+    (1..=3).for_each(|id| outage.restart(id));
+    outage.fence(3);
+    outage.report_loss(1, Loss::Log);
+    assert_eq!(outage.ask_for_unclean_election(), 2);
+}
+
+#[test]
+fn a_failed_election_of_all_partitions_names_each_with_the_error_of_its_type() {
+    let mut outage = Outage::with_replicas(&[1, 2], &[]);
+    (1..=2).for_each(|id| outage.fence(id));
+    // Version 0 has no type, and means the preferred leader.
+    for (version, election_type, error) in
+        [(2, 0, PreferredLeaderNotAvailable), (2, 1, EligibleLeadersNotAvailable), (0, 1, PreferredLeaderNotAvailable)]
+    {
+        let request = ElectLeadersRequest::default().with_election_type(election_type).with_topic_partitions(None);
+        let decision = outage.0.decide(Operation::ElectLeaders { version, request: request.with_timeout_ms(1) });
+        let Response::ElectLeaders(response) = decision.response else { panic!("another response") };
+        let rows = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+        assert_eq!(rows.map(|row| row.error_code).collect::<Vec<_>>(), [error.code()]);
+    }
+}
+
+#[test]
+fn a_broker_that_leaves_changes_only_the_partitions_in_whose_isr_it_is() {
+    let mut outage = Outage::with_replicas(&[1, 2, 3], &[]);
+    (1..=3).for_each(|id| outage.restart(id));
+    outage.set("unclean.leader.election.enable", "true");
+    outage.fence(4);
+    assert_eq!(outage.leader(), NO_LEADER);
+}
