@@ -2,10 +2,11 @@
 
 use kafka_protocol::ResponseError::{EligibleLeadersNotAvailable, PreferredLeaderNotAvailable};
 use kafka_protocol::messages::ElectLeadersRequest;
-use milena_metadata::decide::Response;
+use milena_metadata::decide::{LogReports, Response};
+use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::Loss;
 use milena_metadata::partition_change::PartitionChange;
-use milena_metadata::record::NO_LEADER;
+use milena_metadata::record::{LEADER_RECOVERED, NO_LEADER};
 use milena_metadata::{Operation, PartitionRegistration};
 use uuid::Uuid;
 
@@ -54,4 +55,20 @@ fn a_broker_that_leaves_changes_only_the_partitions_in_whose_isr_it_is() {
     outage.set("unclean.leader.election.enable", "true");
     outage.fence(4);
     assert_eq!(outage.leader(), NO_LEADER);
+}
+
+#[test]
+fn without_eligible_replicas_the_only_replica_stays_in_sync_through_a_crash() {
+    let mut outage = Outage::with_replicas(&[1], &[ELIGIBLE_LEADER_REPLICAS_VERSION]);
+    outage.restart(1);
+    assert_eq!((outage.leader(), outage.partition().leader_recovery_state), (1, LEADER_RECOVERED));
+}
+
+#[test]
+fn the_controller_forgets_reports_that_no_longer_hold() {
+    let mut outage = Outage::with_replicas(&[1, 2], &[]);
+    (1..=2).for_each(|id| outage.restart(id));
+    assert_eq!([1, 2].map(|id| outage.report(id, (&[(0, 0)], 5))), [NO_LEADER, 2]);
+    outage.0.run(Operation::ElectUncleanLeaders);
+    assert_eq!(format!("{:?}", outage.0.log_reports), format!("{:?}", LogReports::default()));
 }
