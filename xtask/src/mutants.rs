@@ -2,7 +2,7 @@
 //!
 //! `.cargo/mutants.toml` names the files, and the reason for each change that no test can notice. Not part of the gates.
 
-use std::process::Command;
+use std::{fs, process::Command};
 
 use crate::{
     shell::{Outcome, cargo, run, workspace},
@@ -10,6 +10,8 @@ use crate::{
 };
 
 const VERSION: &str = "27.1.0";
+/// The exit code of cargo-mutants if a mutant has made a test wait for ever. The test has noticed that mutant.
+const TIMEOUTS: i32 = 3;
 
 /// True if no mutant survives. With `has_only_survivors`, it skips those that earlier runs have caught.
 pub(crate) fn run_all(has_only_survivors: bool) -> Outcome<bool> {
@@ -22,5 +24,6 @@ pub(crate) fn run_all(has_only_survivors: bool) -> Outcome<bool> {
     let mut mutants = Command::new(program);
     mutants.args(["mutants", "--package=milena-partition", "--package=milena-metadata", "--output=target"]);
     mutants.args(has_only_survivors.then_some("--iterate")).current_dir(workspace());
-    Ok(run(&mut mutants).is_ok())
+    let has_ended = matches!(mutants.status()?.code(), Some(0 | TIMEOUTS));
+    Ok(has_ended && fs::read_to_string(workspace().join("target/mutants.out/missed.txt"))?.is_empty())
 }
