@@ -207,6 +207,15 @@ mod tests {
         assert!(!complete.with_high_watermark(22).disproves(&tail(2, &[(0, 0)]), 2), "a lost tail is no other log");
     }
 
+    /// Nodes of different releases must agree on them.
+    #[test]
+    fn the_tags_of_a_request_never_change() {
+        assert_eq!(
+            LogReport::request(1, 2, &[]).unknown_tagged_fields.into_keys().collect::<Vec<_>>(),
+            [0x4D4C, 0x4D4D]
+        );
+    }
+
     proptest! {
         #[test]
         fn reports_arrive_as_they_were_sent(end_offset: i64, epochs: Vec<(i32, i64)>, leader_epoch: i32) {
