@@ -235,6 +235,13 @@ mod tests {
         assert_eq!(answered(FetchAnswer::Diverging(end(3, 8)), Some(end(2, 10))), FollowerAction::TruncateTo(10));
     }
 
+    /// As in Kafka, the leader's end of that epoch decides then.
+    #[test]
+    fn truncates_to_the_leaders_end_if_it_has_no_epoch_that_old() {
+        assert_eq!(answered(FetchAnswer::Diverging(end(3, 28)), None), FollowerAction::TruncateTo(28));
+        assert_eq!(answered(FetchAnswer::Diverging(end(3, 40)), None), FollowerAction::TruncateTo(30));
+    }
+
     #[test]
     fn records_of_an_epoch_above_its_own_are_refused() {
         let of_epoch = |newest_epoch| records(Some(FetchedBatches { newest_epoch, ..batches(30) }), 0);

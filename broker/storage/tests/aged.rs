@@ -346,6 +346,43 @@ fn on_a_full_disk_retention_deletes_the_closed_segments_first() {
     assert_eq!(log.log_start_offset(), 60);
 }
 
+/// A file system that copies on write may have room neither to rename a segment nor to remove it.
+#[test]
+fn retention_that_cannot_remove_a_segment_leaves_no_hole() {
+    for after in 0.. {
+        let (disk, opener) = indexed(10, 3);
+        let mut log = opener.open();
+        let fault_at = disk.operations() + after;
+        disk.fail_after(after, Fault::FullOnce);
+        disk.also_fail_after(after + 1, Fault::FullOnce);
+        let outcome = log.run_retention(Timestamp::MAX, 40);
+        if disk.operations() <= fault_at {
+            assert!(outcome.is_ok() && log.log_start_offset() == 40);
+            break;
+        }
+
+        disk.heal();
+        disk.crash(Crash::Process);
+        let log = Opener { clean_shutdown: false, ..opener }.open();
+        let start = log.log_start_offset();
+        assert!(start <= 40, "after {after}");
+        assert_eq!(offsets(&log), (start..60).collect::<Vec<_>>(), "after {after}");
+    }
+}
+
+/// The file of the empty segment says nothing about the age of the records after the gap.
+#[test]
+fn an_empty_segment_before_a_wide_gap_expires_with_the_next_one() {
+    let mut log = Opener::sim(&SimDisk::new(1)).open();
+    copy(&mut log, &[1 << 32]);
+    let (end, retention_ms) = (log.log_end_offset(), LogConfig::default().retention_ms);
+
+    log.run_retention(NOW + retention_ms, end).unwrap();
+    assert_eq!((log.log_start_offset(), offsets(&log)), (0, vec![1 << 32]));
+    log.run_retention(NOW + retention_ms + 1, end).unwrap();
+    assert_eq!(log.log_start_offset(), end);
+}
+
 /// Retention and a follower that starts anew wrote files first, so neither made room.
 #[test]
 fn a_log_is_emptied_on_a_disk_that_takes_only_empty_files() {

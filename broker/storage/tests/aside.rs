@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_protocol::types::Timestamp;
 use milena_storage::aside::list;
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::{Disk, Log, LogConfig, Reason, SimDisk};
@@ -109,6 +110,20 @@ fn a_truncation_that_keeps_waits_for_room() {
     disk.leave_room(None);
     log.truncate_keeping(1, NOW, Reason::Replication).unwrap();
     assert_eq!((values(&log).len(), offsets_aside(&disk)), (1, vec![1, 2, 3, 4, 5]));
+}
+
+#[test]
+fn a_truncation_below_the_first_segment_empties_the_log() {
+    for (keeps, aside) in [(false, vec![]), (true, vec![2, 3, 4, 5])] {
+        let disk = SimDisk::new(1);
+        let mut log = killed(&disk).open();
+        log.run_retention(Timestamp::MAX, 2).unwrap();
+        let truncate = if keeps { Log::truncate_keeping } else { Log::truncate_to };
+
+        assert!(truncate(&mut log, 1, NOW, Reason::Replication).unwrap());
+        assert_eq!((log.log_start_offset(), log.log_end_offset(), offsets_aside(&disk)), (1, 1, aside));
+        assert_eq!(append(&mut log, &["next"]).first_offset, 1);
+    }
 }
 
 /// Room for the first three batches of a segment of [`long_segments`], but not for its last five.
