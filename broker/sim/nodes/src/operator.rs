@@ -196,6 +196,7 @@ impl Operator {
             self.read_complaints().await;
             self.elect_where_all_logs_are_lost().await;
             self.give_missing_disks_up().await;
+            self.bring_strays_back().await;
             self.replace_leaders_with_gaps().await;
             sleep(LOOK_AGAIN).await;
         }

@@ -16,10 +16,16 @@ use crate::{host, process};
 static DIGEST: Mutex<Option<DefaultHasher>> = Mutex::new(None);
 /// The nodes that have logged a damaged segment.
 static DAMAGED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+static WITH_STRAYS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
 /// Whether a node has logged a damaged segment since the last call.
 pub(crate) fn take_damage(id: i32) -> bool {
     DAMAGED.lock().remove(&id)
+}
+
+/// Whether a node has printed the command that brings its `-stray` directories back since the last call.
+pub(crate) fn take_strays(id: i32) -> bool {
+    WITH_STRAYS.lock().remove(&id)
 }
 
 /// Begins. The log is shown if somebody wants to read it.
@@ -46,8 +52,10 @@ impl Write for Trace {
         if let Some(digest) = DIGEST.lock().as_mut() {
             digest.write(bytes);
         }
-        if str::from_utf8(bytes).is_ok_and(|line| line.contains("is corrupt at byte")) {
-            DAMAGED.lock().insert(host::current());
+        for (words, nodes) in [("is corrupt at byte", &DAMAGED), ("were renamed to -stray", &WITH_STRAYS)] {
+            if str::from_utf8(bytes).is_ok_and(|line| line.contains(words)) {
+                nodes.lock().insert(host::current());
+            }
         }
         if self.is_shown {
             io::stderr().write_all(bytes)?;

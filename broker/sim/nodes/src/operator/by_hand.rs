@@ -31,6 +31,30 @@ impl Operator {
         }
     }
 
+    /// Runs the command that a node prints for its `-stray` directories, if a partition of that node has no leader. An older copy
+    /// of a disk may have a partition only under that name.
+    pub(super) async fn bring_strays_back(&self) {
+        let Some(image) = self.cluster.image() else { return };
+        for id in self.all() {
+            let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+            if !partitions.any(|it| it.replicas.contains(&id) && !it.has_leader()) || !trace::take_strays(id) {
+                continue;
+            }
+
+            let (_down, disk) = (self.take_down(&[id]).await, self.cluster.machine(id).disk());
+            for log_dir in files::log_dirs(&self.cluster.world).iter().map(Path::new) {
+                for entry in disk.read_dir(log_dir).unwrap_or_default() {
+                    let stray = log_dir.join(&entry.name);
+                    if entry.name.ends_with("-stray") && disk.metadata(&stray.with_extension("")).is_err() {
+                        tracing::info!("OPERATOR brings {} back", stray.display());
+                        Volume::copy(&disk, &stray).mount(&disk, &stray.with_extension(""));
+                        volume::remove(&disk, &stray);
+                    }
+                }
+            }
+        }
+    }
+
     /// Removes one segment, or the oldest ones of a tiered log. In another log that would move the start, as retention does.
     pub(super) async fn remove_segments(&mut self, id: i32) {
         let (disk, index) = (self.cluster.machine(id).disk(), rand::random_range(0..PARTITIONS));
