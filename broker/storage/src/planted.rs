@@ -123,6 +123,8 @@ pub enum Bug {
     MirrorTheFence,
     /// A follower takes each row of its leader for the answer to its newest fetch of that partition.
     RowAnswersNewestFetch,
+    /// A broker opens its logs before its metadata has reached its registration.
+    ActBeforeRegistration,
 }
 
 /// Whether this process has this bug.
@@ -163,7 +165,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 55] = [
+const BUGS: [Bug; 56] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -219,4 +221,5 @@ const BUGS: [Bug; 55] = [
     Bug::CopyOnlySetConfigs,
     Bug::MirrorTheFence,
     Bug::RowAnswersNewestFetch,
+    Bug::ActBeforeRegistration,
 ];

@@ -20,7 +20,7 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 26] = [
+const BUGS: [Planted; 27] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 12, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 14, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 69, words: "is refused" },
@@ -72,6 +72,12 @@ const BUGS: [Planted; 26] = [
     Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 12, words: "keeps tiered" },
     Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
     Planted { bug: "RowAnswersNewestFetch", kinds: &[], seed: 22, words: "read for another position" },
+    Planted {
+        bug: "ActBeforeRegistration",
+        kinds: &[Kind::UnevenNetwork, Kind::Stop],
+        seed: 0,
+        words: "before its registration",
+    },
 ];
 
 /// The bugs that need two clusters. These kinds make a scenario that shows the bug in most seeds.
