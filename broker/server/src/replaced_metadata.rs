@@ -37,6 +37,12 @@ pub(crate) fn is_noted(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     disk.exists(&dir.join(REPLACED))
 }
 
+/// Removes the note. Call it when the paused topics and the doubted logs are on the disk.
+pub(crate) fn forget(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    disk.remove_file(&dir.join(REPLACED))?;
+    disk.sync_dir(dir)
+}
+
 /// Whether retention is paused on this broker, or may be at its next start.
 pub(crate) fn protects_records(disk: &dyn Disk, dir: &Path) -> bool {
     is_noted(disk, dir).unwrap_or(true) || !read(disk, &dir.join(PAUSED)).is_ok_and(|topics| topics.is_empty())
@@ -75,10 +81,6 @@ impl Paused {
         } else if paused != before {
             // A paused topic may have filled the disk. A line that stays can only pause it again.
             _ = write(disk, &file, &paused);
-        }
-        if is_noted(disk, dir)? {
-            disk.remove_file(&note)?;
-            disk.sync_dir(dir)?;
         }
         for topic in paused.keys() {
             tracing::warn!(
@@ -200,9 +202,12 @@ mod tests {
         note(&disk, dir, &image("-1")).unwrap();
         note(&disk, dir, &image("1000")).unwrap();
 
+        start("1000");
+        forget(&disk, dir).unwrap();
+        assert!(!is_noted(&disk, dir).unwrap());
+
         for _ in 0..2 {
             let paused = start("1000");
-            assert!(!is_noted(&disk, dir).unwrap());
             assert!(is_paused(&paused, "changed", "1000") && !is_paused(&paused, "same", "1000"));
             assert!(!is_paused(&paused, "changed", "2000"));
         }

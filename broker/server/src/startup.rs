@@ -272,8 +272,8 @@ impl Opened {
         };
         if is_replaced {
             replicas.doubt_all_logs();
+            replaced_metadata::forget(&*disk, home)?;
         }
-        replicas.doubt_logs_with_losses();
 
         let fetch_sessions =
             FetchSessions::new(config.settings.max_incremental_fetch_session_cache_slots.max(0) as usize, env.seed);

@@ -88,6 +88,45 @@ fn a_deleted_key_does_not_return_with_a_replica_that_was_away() {
     });
 }
 
+/// Only the first start knew that the log was an older copy. After a second one, the replica continued it across the gap.
+#[test]
+fn a_deleted_key_does_not_return_with_an_older_copy_whose_broker_restarts() {
+    for is_whole_disk in [true, false] {
+        let mut cluster = Cluster::start_with(COMPACTING);
+        let leader = cluster.add_broker();
+        cluster.start(leader);
+        cluster.create_topic(&[leader, 3]);
+        cluster.put("key", Some("old"));
+        cluster.stop(3);
+        let original = if is_whole_disk { cluster.log_dir(3) } else { cluster.log_dir(3).join(format!("{TOPIC}-0")) };
+        let copy = cluster.dir().join("copy");
+        assert!(std::process::Command::new("cp").arg("-a").args([&original, &copy]).status().unwrap().success());
+
+        cluster.start(3);
+        cluster.put("key", None);
+        until("the tombstone is gone", || {
+            cluster.compact(leader, 1);
+            cluster.values_of(leader, "key").is_empty().then_some(())
+        });
+        cluster.stop(3);
+        cluster.stop(leader);
+        std::fs::remove_dir_all(&original).unwrap();
+        std::fs::rename(&copy, &original).unwrap();
+        if is_whole_disk {
+            let mut recover = support::milena();
+            recover.args(["storage", "recover", "--join", "--yes", "--config"]).arg(cluster.properties_file(3));
+            assert_eq!(milena_test_nodes::run(&mut recover).code, Some(0));
+        }
+
+        cluster.start(3);
+        cluster.restart(3);
+        cluster.start(leader);
+        cluster.until_in_sync(&[3, leader]);
+        assert_eq!(cluster.values_of(3, "key"), [], "the whole disk: {is_whole_disk}");
+        until("the doubt ends", || (!cluster.log_dir(3).join("milena-logs.doubted").exists()).then_some(()));
+    }
+}
+
 /// The others did not wait for a replica that was no longer assigned. Its broker was down meanwhile, and kept the value.
 #[test]
 fn a_deleted_key_does_not_return_with_a_replica_that_was_taken_and_given_back() {

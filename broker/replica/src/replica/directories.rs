@@ -4,6 +4,7 @@ mod aside;
 mod checkpoints;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -130,6 +131,16 @@ pub struct Directories {
 
 /// In a log dir that has returned, until all replicas of the broker are in sync.
 const DOUBTED: &str = "milena-logs.doubted";
+
+/// The logs of a log dir that may be outdated.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Doubts {
+    None,
+    /// The note has a line with the name of each partition.
+    About(BTreeSet<String>),
+    /// The note is empty.
+    AboutAll,
+}
 /// Wishes that are remembered: anybody may name partitions that will never be.
 const WISHES_MAX: usize = 10_000;
 
@@ -366,17 +377,28 @@ impl Directories {
         self.with(log_dir, |dir| dir.promote(copy).inspect_err(|error| self.fail(log_dir, error)).is_ok()) == Some(true)
     }
 
-    /// Whether a log dir has the note that its logs may be outdated.
-    pub fn is_doubted(&self, log_dir: usize) -> bool {
-        self.with(log_dir, |dir| dir.disk().exists(&dir.path().join(DOUBTED)).unwrap_or(true)) == Some(true)
+    /// The note of a log dir that logs there may be outdated. One that cannot be read is about all logs.
+    pub(super) fn doubts(&self, log_dir: usize) -> Doubts {
+        match self.with(log_dir, |dir| dir.disk().read(&dir.path().join(DOUBTED))) {
+            None => Doubts::None,
+            Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => Doubts::None,
+            Some(Ok(bytes)) if !bytes.is_empty() => {
+                Doubts::About(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
+            }
+            Some(_) => Doubts::AboutAll,
+        }
     }
 
     /// Writes or removes that note. Without it, only this run of the broker knows.
-    pub fn set_doubted(&self, log_dir: usize, is_doubted: bool) {
-        self.all[log_dir].is_doubted.store(is_doubted, Ordering::Relaxed);
+    pub(super) fn set_doubts(&self, log_dir: usize, doubts: &Doubts) {
+        self.all[log_dir].is_doubted.store(*doubts == Doubts::AboutAll, Ordering::Relaxed);
         self.with(log_dir, |dir| {
             let (disk, note) = (&**dir.disk(), dir.path().join(DOUBTED));
-            let changed = if is_doubted { disk.replace(&note, b"") } else { disk.remove_file(&note) };
+            let changed = match doubts {
+                Doubts::None => disk.remove_file(&note),
+                Doubts::About(names) => disk.replace(&note, Vec::from_iter(names.clone()).join("\n").as_bytes()),
+                Doubts::AboutAll => disk.replace(&note, b""),
+            };
             if let Err(error) = changed {
                 tracing::warn!(target: "kafka.log.LogManager", "cannot change {}: {error}", note.display());
             }

@@ -1,6 +1,6 @@
 //! Replicas that the start found without their records, and the reports of logs that the controller needs for an election.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_metadata::log_report::{LogReport, LogTail, Loss};
@@ -10,9 +10,9 @@ use milena_protocol::TopicPartition;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::Replicas;
 use super::missing::Others;
 use super::unreported::Scope;
+use super::{Partition, Replicas};
 
 /// The replicas whose logs were missing or too short or are in doubt, until they are in sync again. By topic id and index.
 ///
@@ -21,7 +21,7 @@ use super::unreported::Scope;
 pub(super) struct Losses {
     replicas: Mutex<BTreeMap<(Uuid, i32), Option<Loss>>>,
     /// The log dirs that have a note of them.
-    noted_in: Mutex<Vec<usize>>,
+    noted_in: Mutex<BTreeSet<usize>>,
 }
 
 impl Losses {
@@ -37,14 +37,14 @@ impl Losses {
         self.replicas.lock().contains_key(&(topic_id, index))
     }
 
-    /// These log dirs have a note until no loss is left.
-    pub(super) fn await_none(&self, log_dirs: Vec<usize>) {
-        *self.noted_in.lock() = log_dirs;
+    /// This log dir has a note until no loss is left.
+    pub(super) fn await_none(&self, log_dir: usize) {
+        self.noted_in.lock().insert(log_dir);
     }
 
     /// The log dirs whose note can go now.
-    pub(super) fn take_cleared(&self) -> Vec<usize> {
-        if self.replicas.lock().is_empty() { std::mem::take(&mut *self.noted_in.lock()) } else { Vec::new() }
+    pub(super) fn take_cleared(&self) -> BTreeSet<usize> {
+        if self.replicas.lock().is_empty() { std::mem::take(&mut *self.noted_in.lock()) } else { BTreeSet::new() }
     }
 
     fn get(&self, topic_id: Uuid, index: i32) -> Option<Loss> {
@@ -61,14 +61,17 @@ impl Replicas {
                 self.losses.add(partition.topic_id, partition.topic_partition.partition, Some(Loss::Metadata));
             }
         }
+        self.doubt_logs_with_losses(&self.all());
     }
 
     /// Tells each replica with a loss that its log may be an older copy. A deleted key would otherwise return in a compacted one.
-    pub fn doubt_logs_with_losses(&self) {
-        for partition in self.all() {
+    /// The doubt outlasts a restart.
+    pub(super) fn doubt_logs_with_losses(&self, partitions: &[Arc<Partition>]) {
+        self.note_doubts(partitions);
+        for partition in partitions {
             let is_trusted = |it: &PartitionRegistration| it.isr.iter().chain(&it.elr).any(|id| *id == self.host.id);
             if self.losses.contains(partition.topic_id, partition.topic_partition.partition)
-                && self.registration(&partition).is_some_and(|registration| !is_trusted(&registration))
+                && self.registration(partition).is_some_and(|registration| !is_trusted(&registration))
             {
                 partition.doubt();
             }
