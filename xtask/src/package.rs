@@ -42,7 +42,8 @@ pub(crate) fn build(binary: &Path, licences: Option<&Path>, dir: &Path) -> Outco
     let architecture = Architecture::of(binary)?;
     let versions = output_of(Command::new("readelf").arg("--version-info").arg(binary)).ok_or("readelf has failed")?;
     let control = fs::read_to_string(workspace().join("xtask/packaging/debian/control"))?
-        .replace("@VERSION@", VERSION)
+        // Debian orders `0.7.0~dev` before 0.7.0, and `0.7.0-dev` after it.
+        .replace("@VERSION@", &VERSION.replace('-', "~"))
         .replace("@ARCHITECTURE@", architecture.name())
         .replace("@LIBC@", newest_glibc(&versions).ok_or("the C library is not glibc")?)
         .replace("@KIB@", &(fs::metadata(&stripped)?.len() / 1024).to_string());

@@ -41,6 +41,21 @@ fn check_generated(name: &str, page: &str) {
     );
 }
 
+/// 485 commits after 0.6.0 reported that version. The changelog gets a release's commit only in a later commit.
+#[test]
+fn only_a_release_has_a_version_without_dev() {
+    let changelog = fs::read_to_string(in_workspace("CHANGELOG.md")).unwrap();
+    let newest = changelog.lines().find_map(|line| line.strip_prefix("## ")).unwrap();
+    let version = env!("CARGO_PKG_VERSION");
+    match version.strip_suffix("-dev") {
+        Some(next) => assert!(!changelog.contains(&format!("\n## {next} (")), "{next} is released: raise the version"),
+        None => assert!(
+            newest.starts_with(&format!("{version} (")) && !newest.contains("commit"),
+            "this is not the commit of release {version}: set the next version, with -dev"
+        ),
+    }
+}
+
 #[test]
 fn the_compatibility_page_says_what_is_served() {
     check_generated("docs/compatibility.md", &milena::handlers::compatibility_page());

@@ -78,7 +78,7 @@ pub(crate) fn data_of_both_architectures_on_old_glibc() -> Outcome {
 pub(crate) fn packages() -> Outcome {
     for [name, ..] in [AMD64, ARM64] {
         let package = format!("\"$RELEASE\"/milena_{VERSION}_{name}.deb");
-        let fields = format!("Package: milena\nVersion: {VERSION}\nArchitecture: {name}");
+        let fields = format!("Package: milena\nVersion: {}\nArchitecture: {name}", VERSION.replace('-', "~"));
         expect(&format!("dpkg-deb --field {package} Package Version Architecture"), &fields)?;
         let libc = format!("dpkg-deb --field {package} Depends | grep -oP 'libc6 \\(>= \\K[0-9.]+'");
         run(&format!("dpkg --compare-versions \"$({libc})\" le-nl 2.17"))?;
