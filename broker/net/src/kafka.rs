@@ -104,11 +104,16 @@ impl Connection {
 
     /// The newest version of a request that both sides speak, up to `highest`.
     pub fn version<R: Request>(&self, highest: i16) -> Result<i16, RequestError> {
-        let name = api::find(R::KEY).map_or("this request", |api| api.name);
+        self.version_of(R::KEY, R::VERSIONS.min..=R::VERSIONS.max.min(highest))
+    }
+
+    /// The newest of the `known` versions of an API that the server speaks.
+    pub fn version_of(&self, key: i16, known: RangeInclusive<i16>) -> Result<i16, RequestError> {
+        let name = api::find(key).map_or("this request", |api| api.name);
         let refuse = |why: &str| RequestError::Unsupported(format!("The node does not support {name}{why}"));
-        let served = self.versions.get(&R::KEY).ok_or_else(|| refuse(""))?;
-        let version = (*served.end()).min(R::VERSIONS.max).min(highest);
-        if version < R::VERSIONS.min || version < *served.start() {
+        let served = self.versions.get(&key).ok_or_else(|| refuse(""))?;
+        let version = *served.end().min(known.end());
+        if version < *known.start() || version < *served.start() {
             return Err(refuse(" in a version that this program knows"));
         }
         Ok(version)
@@ -183,7 +188,8 @@ impl Connection {
     }
 }
 
-fn decode<R: Request>(mut body: Bytes, version: i16) -> Result<R::Response, RequestError> {
+/// Checks and reads the body of an answer.
+pub fn decode<R: Request>(mut body: Bytes, version: i16) -> Result<R::Response, RequestError> {
     // The decoder trusts the counts in a message.
     guard::check_response(R::KEY, version, &body).map_err(unreadable)?;
     R::Response::decode(&mut body, version).map_err(unreadable)

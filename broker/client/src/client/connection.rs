@@ -1,6 +1,6 @@
 //! One connection to a server, with the errors of Kafka's clients.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
 use kafka_protocol::{messages::ApiVersionsResponse, protocol::Request};
@@ -51,9 +51,25 @@ impl Connection {
         self.0.ask(request, version, time).await.map_err(failed)
     }
 
+    /// The newest of the `known` versions of an API that the server speaks.
+    pub(super) fn version_of(&self, key: i16, known: RangeInclusive<i16>) -> Result<i16, Error> {
+        self.0.version_of(key, known).map_err(failed)
+    }
+
+    /// Sends a request that is encoded already, and returns the body of its answer.
+    pub(super) async fn ask_encoded(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: &[u8],
+        time: Duration,
+    ) -> Result<Bytes, Error> {
+        self.0.ask_encoded(key, version, body, time).await.map_err(failed)
+    }
+
     /// Sends version 0 of a request of Milena's own, and returns the body of its answer.
     pub(super) async fn ask_own(&mut self, key: i16, body: &[u8], time: Duration) -> Result<Bytes, Error> {
-        self.0.ask_encoded(key, 0, body, time).await.map_err(failed)
+        self.ask_encoded(key, 0, body, time).await
     }
 
     /// Sends a request without waiting for its answer, and returns its correlation id.
@@ -72,7 +88,7 @@ impl Connection {
     }
 }
 
-fn failed(error: RequestError) -> Error {
+pub(super) fn failed(error: RequestError) -> Error {
     match &error {
         RequestError::Broken(cause) => connection_error("The connection broke", cause),
         RequestError::OtherAnswer => Error::disconnected(error.to_string()),

@@ -3,6 +3,9 @@
 //! [`Client::operation`] repeats an operation until it succeeds, fails for good or runs out of time. Within it,
 //! [`Client::ask`] sends single requests to the node that [`To`] names. Nodes, the controller, coordinators and
 //! partition leaders are looked up when they are needed, and again after an error that says that they have changed.
+//!
+//! Both are generic, and have over a hundred callers. Their work is therefore in functions that return a `BoxFuture`, which are
+//! compiled once, in this crate.
 
 mod address;
 mod connection;
@@ -14,8 +17,10 @@ mod security;
 mod settings;
 mod topics;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kafka_protocol::{
     messages::{
         ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, MetadataRequest,
@@ -23,6 +28,7 @@ use kafka_protocol::{
     },
     protocol::{Request, StrBytes},
 };
+use milena_net::kafka::{self, RequestError};
 use tokio::time::{Instant, sleep, timeout_at};
 
 pub use address::{Address, addresses};
@@ -34,7 +40,7 @@ pub use topics::{Leader, Topic, Topics};
 pub(crate) use link::Link;
 pub(crate) use own::OwnRequest;
 
-use connection::Connection;
+use connection::{Connection, failed};
 
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -169,24 +175,40 @@ impl Client {
         name: &str,
         mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let give_up = Instant::now() + self.settings.operation_timeout;
-        let mut pause = self.settings.retry_backoff;
+        let (give_up, mut pause) = (Instant::now() + self.settings.operation_timeout, self.settings.retry_backoff);
         loop {
-            let error = match timeout_at(give_up, attempt(self)).await {
-                Ok(Err(error)) if error.is_retriable => error,
-                Ok(outcome) => return outcome,
+            match timeout_at(give_up, attempt(self)).await {
+                Ok(Ok(value)) => return Ok(value),
+                Ok(Err(error)) => self.pause_after(error, name, give_up, &mut pause).await?,
                 Err(_) => return Err(timed_out(name)),
-            };
+            }
+        }
+    }
+
+    /// Waits for the next attempt of an operation. Returns its error if there is to be none.
+    fn pause_after<'a>(
+        &'a mut self,
+        error: Error,
+        name: &'a str,
+        give_up: Instant,
+        pause: &'a mut Duration,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            if !error.is_retriable {
+                return Err(error);
+            }
             if error.code.is_none() {
                 self.warn_once(&error.message);
             }
-            if Instant::now() + pause >= give_up {
+            if Instant::now() + *pause >= give_up {
                 return Err(if error.code.is_none() { timed_out(name) } else { error });
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(self.settings.retry_backoff_max);
+
+            sleep(*pause).await;
+            *pause = (*pause * 2).min(self.settings.retry_backoff_max);
             self.cluster = None;
-        }
+            Ok(())
+        })
     }
 
     /// Sends one request. `request` makes it for the version that both sides speak.
@@ -194,17 +216,40 @@ impl Client {
     /// # Errors
     /// The node cannot be reached, does not answer in `request.timeout.ms` or does not serve the request.
     pub async fn ask<R: Request>(&mut self, to: To, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
-        let (address, mut connection) = self.connection(to).await?;
-        let version = connection.version::<R>();
-        let answer = match version {
-            Ok(version) => connection.ask(&request(version), version, self.settings.request_timeout).await,
-            Err(error) => Err(error),
-        };
-        // One that broke in the middle of an answer is dropped.
-        if answer.as_ref().err().is_none_or(|error| !error.is_retriable) {
-            self.connections.insert(address, connection);
-        }
-        answer
+        let (address, version) = self.choose(to, R::KEY, R::VERSIONS.min..=R::VERSIONS.max).await?;
+        let mut body = Vec::new();
+        request(version)
+            .encode(&mut body, version)
+            .map_err(|error| failed(RequestError::Unsupported(error.to_string())))?;
+        kafka::decode::<R>(self.exchange(address, R::KEY, version, body).await?, version).map_err(failed)
+    }
+
+    /// Connects to the node that is to answer. Returns its address, and the newest of the `known` versions that it speaks.
+    fn choose(&mut self, to: To, key: i16, known: RangeInclusive<i16>) -> BoxFuture<'_, Result<(Address, i16), Error>> {
+        Box::pin(async move {
+            let (address, connection) = self.connection(to).await?;
+            let version = connection.version_of(key, known);
+            self.connections.insert(address.clone(), connection);
+            Ok((address, version?))
+        })
+    }
+
+    fn exchange(
+        &mut self,
+        address: Address,
+        key: i16,
+        version: i16,
+        body: Vec<u8>,
+    ) -> BoxFuture<'_, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let (address, mut connection) = self.connection_to(&address).await?;
+            let answer = connection.ask_encoded(key, version, &body, self.settings.request_timeout).await;
+            // One that broke in the middle of an answer is dropped.
+            if answer.as_ref().err().is_none_or(|error| !error.is_retriable) {
+                self.connections.insert(address, connection);
+            }
+            answer
+        })
     }
 
     /// The versions and features that a node serves.
@@ -298,7 +343,7 @@ impl Client {
         self.connections.retain(|_, connection| connection.is_usable());
         let id = match to {
             To::Any => return self.any_connection().await,
-            To::Controller => Box::pin(self.cluster()).await?.controller.ok_or_else(|| {
+            To::Controller => self.cluster().await?.controller.ok_or_else(|| {
                 Error::new(error::code::NOT_CONTROLLER, Some("The cluster has no controller at the moment"))
             })?,
             To::Node(id) => id,
@@ -308,7 +353,7 @@ impl Client {
     }
 
     async fn address_of(&mut self, id: i32) -> Result<Address, Error> {
-        let node = Box::pin(self.cluster()).await?.nodes.get(&id);
+        let node = self.cluster().await?.nodes.get(&id);
         Ok(node.ok_or_else(|| Error::disconnected(format!("Node {id} is not there")))?.address.clone())
     }
 
