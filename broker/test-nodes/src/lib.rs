@@ -3,18 +3,19 @@
 //! [`Nodes::started`] is enough for most tests. Others call [`Nodes::new`], change single nodes, and call
 //! [`Nodes::start_all`]. Node ids begin at 1. Properties are `key=value` lines; a later value replaces an earlier one.
 //!
-//! Every function blocks, and panics if it fails. Dropping [`Nodes`] kills the processes, and prints the ends of their
+//! Every function blocks, and panics if it fails, unless its name begins with `try`. Dropping [`Nodes`] kills the processes, and prints the ends of their
 //! logs if the test has failed.
 //!
-//! The binary is the one in `MILENA_BIN`, unless the test calls [`Nodes::with_binary`]. Mark a test that needs
-//! `MILENA_BIN` `#[ignore]`: the gate names the binary.
+//! The binary is the one in `MILENA_BIN`, or else the one that Cargo has built for the tests of the package `milena`. A test that needs
+//! more names the tools of `cargo xtask tools`, as in `#[ignore = "needs kcat and root"]`. The gate or a part then runs it.
 
 mod ports;
 mod process;
 
 use std::{
     collections::BTreeMap,
-    ffi::OsStr,
+    env,
+    ffi::{OsStr, OsString},
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -24,7 +25,7 @@ use std::{
 
 use tempfile::TempDir;
 
-pub use ports::free_port;
+pub use ports::{free_port, try_free_port};
 pub use process::{Process, signal};
 
 /// How long a test waits for an event before it fails.
@@ -134,7 +135,7 @@ impl Nodes {
         nodes
     }
 
-    /// Runs this binary instead of the one in `MILENA_BIN`.
+    /// Runs this binary instead of the one under test.
     #[must_use]
     pub fn with_binary(mut self, binary: impl Into<PathBuf>) -> Self {
         self.binary = Some(binary.into());
@@ -389,9 +390,25 @@ impl Drop for Nodes {
     }
 }
 
-/// Returns [`command_of`] the binary in `MILENA_BIN`.
+/// Returns [`command_of`] the binary under test.
 pub fn milena() -> Command {
-    command_of(std::env::var_os("MILENA_BIN").expect("MILENA_BIN names the binary"))
+    command_of(binary())
+}
+
+/// Runs a line in a shell, as a user does. Its first `milena` is the binary under test.
+pub fn run_line(line: &str) -> Ran {
+    run(Command::new("sh").arg("-c").arg(line.replacen("milena ", "\"$0\" ", 1)).arg(binary()))
+}
+
+fn binary() -> OsString {
+    let named = ["MILENA_BIN", "CARGO_BIN_EXE_milena"].into_iter().find_map(env::var_os);
+    named.expect("MILENA_BIN names the binary")
+}
+
+/// Returns the directory that `cargo xtask tools` fills.
+pub fn tools() -> PathBuf {
+    let usual = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools");
+    env::var_os("MILENA_TOOLS").map_or_else(usual, PathBuf::from)
 }
 
 /// Returns a command with empty input and an empty environment.
@@ -411,14 +428,25 @@ pub fn run(command: &mut Command) -> Ran {
 /// Calls `look` until it returns a value. Panics with `event` after [`PATIENCE`].
 #[track_caller]
 pub fn until<T>(event: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let (give_up, mut pause) = (Instant::now() + PATIENCE, Duration::from_millis(1));
+    let Ok(value) = try_until(PATIENCE, Duration::from_millis(25), || look().ok_or(())) else {
+        panic!("waited in vain until {event}");
+    };
+    value
+}
+
+/// Repeats `attempt` until it succeeds, with pauses that grow to `pause_max`. Returns its last error after `patience`.
+pub fn try_until<T, E>(
+    patience: Duration,
+    pause_max: Duration,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let (give_up, mut pause) = (Instant::now() + patience, Duration::from_millis(1));
     loop {
-        if let Some(value) = look() {
-            return value;
+        match attempt() {
+            Err(_) if Instant::now() < give_up => thread::sleep(pause),
+            outcome => return outcome,
         }
-        assert!(Instant::now() < give_up, "waited in vain until {event}");
-        thread::sleep(pause);
-        pause = (2 * pause).min(Duration::from_millis(25));
+        pause = (2 * pause).min(pause_max);
     }
 }
 

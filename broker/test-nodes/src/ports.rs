@@ -2,6 +2,7 @@
 
 use std::{
     hash::{BuildHasher as _, RandomState},
+    io,
     net::{Ipv4Addr, SocketAddrV4},
     ops::Range,
     os::{
@@ -20,13 +21,18 @@ const PORTS: Range<u16> = 30_000..32_700;
 /// Returns a free port that no other test on the same host gets while this process runs.
 ///
 /// A port is unused until its node starts, and between a kill and a restart. Each port is therefore claimed as the name
-/// of an abstract socket, as `compat-tests` does. The kernel frees the name when this process ends.
+/// of an abstract socket. The kernel frees the name when this process ends.
 pub fn free_port() -> u16 {
+    try_free_port().expect("a port is free")
+}
+
+/// As [`free_port`], but returns an error if there is none.
+pub fn try_free_port() -> io::Result<u16> {
     static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
 
     // Each claim is a descriptor, and a large test program needs more than the usual 1,024.
     let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("a soft limit may rise to the hard one");
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
 
     let random = RandomState::new();
     let mut ports = (0..1000).map(|attempt| PORTS.start + (random.hash_one(attempt) % PORTS.len() as u64) as u16);
@@ -36,9 +42,9 @@ pub fn free_port() -> u16 {
         try_to_bind(port).ok().map(|()| (port, claim))
     });
 
-    let (port, claim) = claimed.expect("a port is free");
+    let (port, claim) = claimed.ok_or_else(|| io::Error::other("no port is free"))?;
     CLAIMS.lock().expect("no thread panics with this lock").push(claim);
-    port
+    Ok(port)
 }
 
 /// The socket does not listen. A child that another thread starts holds it for a moment, which must not block the node.

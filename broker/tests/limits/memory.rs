@@ -27,11 +27,12 @@ struct Limit {
 
 impl Limit {
     /// A memory cgroup of version 1 or 2 of its own, else `ulimit -v`.
+    /// A cgroup lies outside the folders that `cargo test` may change, so only the gate asks for one.
     fn find() -> Self {
         let name = format!("milena-limits-{}", std::process::id());
         for (root, file) in [("/sys/fs/cgroup/memory", "memory.limit_in_bytes"), ("/sys/fs/cgroup", "memory.max")] {
             let dir = PathBuf::from(root).join(&name);
-            if fs::create_dir(&dir).is_err() {
+            if std::env::var_os("MILENA_CGROUP").is_none() || fs::create_dir(&dir).is_err() {
                 continue;
             }
             if fs::write(dir.join(file), LIMIT_BYTES.to_string()).is_ok() && dir.join("cgroup.procs").exists() {

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
-use milena_test_nodes::{Process, free_port};
+use milena_test_nodes::{Process, free_port, tools};
 use tempfile::TempDir;
 
 use super::node::{printed, until};
@@ -13,11 +13,6 @@ use super::node::{printed, until};
 pub(crate) struct Kdc {
     process: Option<Process>,
     dir: TempDir,
-}
-
-/// The directory that `cargo xtask tools` fills.
-pub(crate) fn tools() -> PathBuf {
-    std::env::var_os("MILENA_TOOLS").expect("MILENA_TOOLS names the tools").into()
 }
 
 impl Kdc {

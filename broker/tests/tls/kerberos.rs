@@ -10,7 +10,9 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 use super::cluster::{SASL, login};
-use super::kdc::{Kdc, tools};
+use milena_test_nodes::tools;
+
+use super::kdc::Kdc;
 use super::node::{ADMIN, AUTHORIZER, MUTUAL, Node, PATIENCE, fails, granting, milena, nodes, printed, until};
 
 const REFUSED: &str = "invalid credentials with SASL mechanism GSSAPI";
@@ -83,7 +85,7 @@ fn topics_of_python(kdc: &Kdc, address: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs MILENA_TOOLS, kcat and python3-gssapi"]
+#[ignore = "needs kerberos, kafka, clients and kcat"]
 fn clients_and_tools_are_the_users_of_their_tickets() {
     let kdc = Kdc::start(&["Ann", "bob", "eve"]);
     let [node] = start(&kdc, "");
@@ -124,7 +126,7 @@ fn clients_and_tools_are_the_users_of_their_tickets() {
 }
 
 #[test]
-#[ignore = "needs MILENA_TOOLS"]
+#[ignore = "needs kerberos"]
 fn a_key_counts_whatever_its_version_and_a_weak_one_only_if_it_is_allowed() {
     let kdc = Kdc::start(&["Ann"]);
     let [node] = start(&kdc, "");
@@ -144,7 +146,7 @@ fn a_key_counts_whatever_its_version_and_a_weak_one_only_if_it_is_allowed() {
 }
 
 #[test]
-#[ignore = "needs MILENA_TOOLS"]
+#[ignore = "needs kerberos"]
 fn a_mirror_logs_in_with_a_keytab_that_the_broker_grants() {
     let kdc = Kdc::start(&["Ann"]);
     let ([source], ann) = (start(&kdc, ""), kdc.jaas("Ann", "Ann"));
@@ -161,7 +163,7 @@ fn a_mirror_logs_in_with_a_keytab_that_the_broker_grants() {
 
 /// The system's hosts give 127.0.0.1 the name `localhost`.
 #[test]
-#[ignore = "needs MILENA_TOOLS"]
+#[ignore = "needs kerberos"]
 fn a_tool_asks_for_the_host_as_it_is_written_and_then_for_its_name() {
     let kdc = Kdc::start(&["Ann"]);
     let [mut node] = start(&kdc, "");
@@ -216,7 +218,7 @@ fn is_refused(node: &Node, frames: &[Vec<u8>; 3]) -> bool {
 }
 
 #[test]
-#[ignore = "needs MILENA_TOOLS"]
+#[ignore = "needs kerberos"]
 fn a_ticket_that_is_replayed_or_has_expired_is_refused() {
     let kdc = Kdc::start(&["Ann"]);
     let [mut node] = start(&kdc, "");
@@ -240,7 +242,7 @@ fn a_ticket_that_is_replayed_or_has_expired_is_refused() {
 }
 
 #[test]
-#[ignore = "needs MILENA_TOOLS"]
+#[ignore = "needs kerberos"]
 fn three_nodes_replicate_after_their_first_tickets_have_expired() {
     let kdc = Kdc::start(&["Ann"]);
     kdc.admin("modprinc -maxlife 4s kafka/127.0.0.1");
@@ -258,7 +260,7 @@ fn three_nodes_replicate_after_their_first_tickets_have_expired() {
 }
 
 #[test]
-#[ignore = "needs MILENA_TOOLS"]
+#[ignore = "needs kerberos"]
 fn a_missing_keytab_or_library_stops_only_a_node_with_gssapi() {
     let kdc = Kdc::start(&["Ann"]);
     let [mut node] = nodes();

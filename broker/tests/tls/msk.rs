@@ -6,8 +6,8 @@ use std::time::SystemTime;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use milena_sasl::{JvmOptions, Login, aws};
+use milena_test_nodes::tools;
 
-use super::kdc::tools;
 use super::node::printed;
 
 const KEY: [&str; 2] = ["MADEUPKEYID", "made/up+secret"];
@@ -21,6 +21,7 @@ fn signed(token: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs clients"]
 fn the_token_equals_that_of_amazons_signer() {
     let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64;
     let ours = CASES.map(|[region, session_token]| {

@@ -1,0 +1,13 @@
+//! Tests the console against real nodes: its safety rules over HTTP, and every action in Chromium.
+
+mod browser;
+mod clicks;
+mod commands;
+mod groups;
+mod hard_logs;
+mod http;
+mod mirrors;
+mod reading;
+mod safety;
+mod schemas;
+mod setup;
