@@ -11,6 +11,24 @@ use std::path::{Path, PathBuf};
 /// The code of a node, without the libraries that only decide.
 const BROKER: [&str; 4] = ["config/src", "replica/src", "server/src", "src"];
 
+/// The folders in a list of the workspace's manifest.
+fn listed(key: &str) -> impl Iterator<Item = &'static str> + use<> {
+    let (_, rest) = include_str!("../../Cargo.toml").split_once(&format!("\n{key} = [")).expect("the list is there");
+    rest.split(']').next().unwrap_or_default().split('"').skip(1).step_by(2)
+}
+
+fn members() -> impl Iterator<Item = &'static str> {
+    listed("members")
+}
+
+fn is_product(member: &str) -> bool {
+    !["test", "sim", "xtask"].iter().any(|word| member.contains(word))
+}
+
+fn in_workspace(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).expect("the folder is in this workspace") {
@@ -68,9 +86,8 @@ fn share_groups_and_coordinators_do_not_know_the_node() {
 #[test]
 fn only_the_program_depends_on_the_client_and_what_is_built_on_it() {
     let clients = ["client", "console", "doctor", "rebalance", "tools"];
-    let members = include_str!("../../Cargo.toml").split(']').nth(1).expect("the list of members");
     let mut users = Vec::new();
-    for member in members.split('"').skip(3).step_by(2).filter(|member| !member.starts_with("compat-tests")) {
+    for member in members().filter(|member| !member.starts_with("compat-tests")) {
         let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(member).join("Cargo.toml");
         let manifest = fs::read_to_string(manifest).expect("a member has a manifest");
         if clients.iter().any(|client| manifest.contains(&format!("milena-{client}.workspace"))) {
@@ -114,13 +131,11 @@ fn calls_of_linux_stay_in_a_few_modules() {
         "zookeeper/src/local.rs",
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let members = include_str!("../../Cargo.toml").split(']').nth(1).expect("the list of members");
-    let is_product = |member: &&str| !["test", "sim", "xtask"].iter().any(|word| member.contains(word));
     let folder = |member: &str| match member.strip_prefix("broker") {
         Some(rest) => root.join(rest.trim_start_matches('/')),
         None => root.join("..").join(member),
     };
-    let members = members.split('"').skip(3).step_by(2).filter(is_product);
+    let members = members().filter(|member| is_product(member));
     let mut files: Vec<_> = members.flat_map(|member| sources(&folder(member).join("src"))).collect();
     files.retain(|path| {
         let code = code(path);
@@ -214,25 +229,15 @@ fn circles(mut imports: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 
 #[test]
 fn modules_do_not_import_each_other_in_circles() {
-    for folder in [
-        "src",
-        "replica/src",
-        "server/src",
-        "storage/src",
-        "net/src",
-        "coordinator/src",
-        "partition/src",
-        "sasl/src",
-        "client/src",
-        "metrics/src",
-        "../controller/src",
-        "../controller/metadata/src",
-    ] {
-        let imports = module_imports(folder);
-        assert!(imports.values().any(|names| !names.is_empty()), "{folder} has modules that import others");
+    let mut with_imports = 0;
+    for member in members().filter(|member| is_product(member)) {
+        let folder = format!("../{member}/src");
+        let imports = module_imports(&folder);
+        with_imports += usize::from(imports.values().any(|names| !names.is_empty()));
         let circles = circles(imports);
         assert!(circles.is_empty(), "{folder}: move what two modules share into the lower one: {circles:#?}");
     }
+    assert!(with_imports > 20, "most crates have modules that import others");
 }
 
 #[test]
@@ -250,6 +255,41 @@ fn a_circle_is_found_among_modules_that_are_in_none() {
     assert!(line.is_empty(), "{line:?}");
     let circle = circles(imports(&[top, ("one", "use crate::two::C;"), ("two", "use crate::{base, one::A};"), base]));
     assert_eq!(circle.into_keys().collect::<Vec<_>>(), ["one", "two"]);
+}
+
+#[test]
+fn plain_cargo_test_runs_every_crate_of_the_product() {
+    let product: Vec<_> = members().filter(|member| is_product(member)).collect();
+    assert_eq!(listed("default-members").collect::<Vec<_>>(), product);
+}
+
+/// Rustdoc would start for each crate and find nothing, so the crates have `doctest = false`.
+#[test]
+fn no_comment_has_an_example_that_no_test_runs() {
+    let files = members().flat_map(|member| sources(&in_workspace(member).join("src")));
+    for path in files {
+        let text = fs::read_to_string(&path).unwrap();
+        let comments =
+            text.lines().map(str::trim).filter_map(|line| line.strip_prefix("/// ").or(line.strip_prefix("//! ")));
+        for opening in comments.filter(|line| line.starts_with("```")).step_by(2) {
+            assert_eq!(opening, "```text", "make the example in {} a test", path.display());
+        }
+    }
+}
+
+#[test]
+fn clippy_bans_clocks_where_the_architecture_has_none() {
+    let page = fs::read_to_string(in_workspace("docs/architecture.md")).unwrap();
+    let rows = page.lines().map(|line| line.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect::<Vec<_>>());
+    let pure: Vec<&str> = rows.filter(|row| row.len() == 5 && row[3].contains("clocks")).map(|row| row[1]).collect();
+    assert!(pure.len() > 10, "the crates are where this test looks");
+    for folder in pure {
+        let bans = fs::read_to_string(in_workspace(folder).join("clippy.toml")).unwrap_or_default();
+        assert!(
+            bans.contains("Instant::now") && bans.contains("SystemTime::now"),
+            "{folder}/clippy.toml allows clocks"
+        );
+    }
 }
 
 /// The text of every source file below `folder`, without those that name keys and do not act on them.
