@@ -19,6 +19,7 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
+use milena_test_nodes::try_until;
 use regex::{Captures, Regex};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
@@ -246,16 +247,8 @@ impl<'a> Context<'a> {
 
     /// Waits until `found` finds something.
     pub(crate) fn until<T>(&self, what: &str, mut found: impl FnMut(&Self) -> Outcome<Option<T>>) -> Outcome<T> {
-        let give_up = Instant::now() + PATIENCE;
-        loop {
-            if let Some(value) = found(self)? {
-                return Ok(value);
-            }
-            if Instant::now() > give_up {
-                return Err(format!("waited in vain: {what}").into());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let look = || found(self).transpose().ok_or(());
+        try_until(PATIENCE, Duration::from_millis(10), look).map_err(|()| format!("waited in vain: {what}"))?
     }
 
     /// A topic that is ready for use.

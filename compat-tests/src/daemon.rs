@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use milena_test_nodes::try_until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Outcome;
@@ -58,20 +59,15 @@ impl Daemon {
 
     /// Waits until `found` finds something, as long as the program runs.
     pub(crate) fn until<T>(&mut self, what: &str, mut found: impl FnMut(&Self) -> Outcome<Option<T>>) -> Outcome<T> {
-        let give_up = Instant::now() + PATIENCE;
-        loop {
+        let mut look = || {
             let ended = self.child.try_wait()?;
-            if let Some(value) = found(self)? {
-                return Ok(value);
+            match (found(self)?, ended) {
+                (None, Some(status)) => Err(format!("ended with {status} before {what}: {}", self.last_words()).into()),
+                (value, _) => Ok(value),
             }
-            if let Some(status) = ended {
-                return Err(format!("ended with {status} before {what}: {}", self.last_words()).into());
-            }
-            if Instant::now() > give_up {
-                return Err(format!("waited in vain: {what}: {}", self.last_words()).into());
-            }
-            thread::sleep(LOOK_AGAIN);
-        }
+        };
+        let outcome = try_until(PATIENCE, LOOK_AGAIN, || look().transpose().ok_or(()));
+        outcome.map_err(|()| format!("waited in vain: {what}: {}", self.last_words()))?
     }
 
     /// Asks it to stop (TERM) and waits for its end.

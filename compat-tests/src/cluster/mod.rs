@@ -12,7 +12,8 @@ use crate::Outcome;
 
 pub(crate) use apache::{ApacheKafka, write_log4j_file};
 pub(crate) use milena::Milena;
-pub(crate) use node::{Node, USUAL_SETTINGS, free_port};
+pub(crate) use milena_test_nodes::try_free_port as free_port;
+pub(crate) use node::{Node, USUAL_SETTINGS};
 pub(crate) use program::Program;
 use three::ThreeMilenas;
 

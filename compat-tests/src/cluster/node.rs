@@ -5,34 +5,23 @@ use std::{
     fmt::Write as _,
     fs::{self, File},
     io::Write as _,
-    net::TcpListener,
-    os::{
-        linux::net::SocketAddrExt,
-        unix::{
-            net::{SocketAddr, UnixDatagram},
-            process::ExitStatusExt,
-        },
-    },
+    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use kafka_protocol::messages::MetadataRequest;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{Config, SOURCES};
+use super::{Config, SOURCES, free_port};
 use crate::{Outcome, raw::Connection};
 
 /// Before this, a broker that does not answer is still starting: on a busy machine a JVM needs a minute.
 const START_TIMEOUT: Duration = Duration::from_mins(5);
 /// Before this, a broker that was asked to stop is still stopping.
 const STOP_TIMEOUT: Duration = Duration::from_mins(5);
-/// Below the ports that Linux hands out to outgoing connections.
-const PORTS: std::ops::Range<u16> = 30_000..32_700;
 
 /// What stands in every `server.properties` here, beside ports and directories.
 ///
@@ -289,26 +278,6 @@ impl Drop for Node {
             let _ = self.kill();
         }
     }
-}
-
-/// A free port that no other test is given while this process runs, on the whole machine.
-///
-/// A broker starts to listen some time after its port was chosen, and leaves it free between a kill and a restart. So each
-/// port is claimed as a name of an abstract socket: all processes share these, and the kernel frees them when their owner ends.
-pub(crate) fn free_port() -> Outcome<u16> {
-    static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
-    let claim =
-        |port: u16| UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("milena-test-port-{port}"))?);
-    let mut random = SmallRng::from_os_rng();
-    for _ in 0..1000 {
-        let port = random.random_range(PORTS);
-        let Ok(claimed) = claim(port) else { continue };
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            CLAIMS.lock().expect("nobody panics with this lock").push(claimed);
-            return Ok(port);
-        }
-    }
-    Err("no free port".into())
 }
 
 fn tail(log: &str) -> String {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use milena_test_nodes::try_until;
 use serde_json::Value;
 
 use crate::Outcome;
@@ -99,13 +100,6 @@ pub(super) fn is_ready(pod: &Value) -> bool {
 }
 
 /// Repeats an attempt until it succeeds.
-pub(super) fn until<T>(what: &str, mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-    let give_up = Instant::now() + PATIENCE;
-    loop {
-        match attempt() {
-            Err(error) if Instant::now() > give_up => return Err(format!("waited in vain: {what}: {error}").into()),
-            Err(_) => thread::sleep(TICK),
-            done => return done,
-        }
-    }
+pub(super) fn until<T>(what: &str, attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    try_until(PATIENCE, TICK, attempt).map_err(|error| format!("waited in vain: {what}: {error}").into())
 }

@@ -18,6 +18,7 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
+use milena_test_nodes::try_until;
 
 use super::network::{Network, NodeId};
 use crate::{
@@ -398,13 +399,6 @@ pub(crate) fn until<T>(what: &str, attempt: impl FnMut() -> Outcome<T>) -> Outco
 }
 
 /// The same with another deadline.
-pub(crate) fn until_within<T>(patience: Duration, what: &str, mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-    let give_up = Instant::now() + patience;
-    loop {
-        match attempt() {
-            Err(error) if Instant::now() > give_up => return Err(format!("waited in vain: {what}: {error}").into()),
-            Err(_) => thread::sleep(LOOK_AGAIN),
-            done => return done,
-        }
-    }
+pub(crate) fn until_within<T>(patience: Duration, what: &str, attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    try_until(patience, LOOK_AGAIN, attempt).map_err(|error| format!("waited in vain: {what}: {error}").into())
 }

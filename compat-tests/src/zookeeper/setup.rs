@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     DescribeQuorumRequest,
     describe_quorum_request::{PartitionData, TopicData},
 };
+use milena_test_nodes::try_until;
 use tempfile::TempDir;
 
 use crate::{
@@ -173,14 +174,8 @@ pub(super) fn until_logged(node: &Node, words: &str) -> Outcome {
 }
 
 /// Repeats an attempt until it succeeds, quickly at first.
-pub(crate) fn until<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-    let begun = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if begun.elapsed() < PATIENCE => std::thread::sleep(begun.elapsed() / 50),
-            outcome => return outcome,
-        }
-    }
+pub(crate) fn until<T>(attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    try_until(PATIENCE, Duration::from_millis(250), attempt)
 }
 
 pub(crate) fn require(holds: bool, what: &str) -> Outcome {
