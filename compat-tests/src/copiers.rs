@@ -44,7 +44,7 @@ pub(crate) struct Options {
 
 /// True if every record is copied once, and every timeout is explained.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
-    let seed = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+    let seed = options.seed.unwrap_or_else(crate::seed);
     side_by_side::run("copiers", &[(&format!("seed {seed}"), ())], None, |_, ()| {
         let network = Network::loopback(NODES)?;
         let mut nodes = Nodes::start(&network, Program::milena(tools), PAST)?;

@@ -74,7 +74,7 @@ impl Options {
     /// With a seed of its own if none is given.
     pub(crate) fn plan(&self) -> Plan {
         let kind = if self.kafka_only { Kind::Kafka(Release::V4_4_0) } else { Kind::Milena };
-        let seed = self.seed.unwrap_or_else(|| u64::from(SmallRng::from_os_rng().random::<u32>()));
+        let seed = self.seed.unwrap_or_else(crate::seed);
         Plan { rounds: self.rounds, seed, kind, verbose: self.verbose }
     }
 }

@@ -73,7 +73,7 @@ fn prepare<'a>(network: &'a Network, options: &Options, tools: &Tools) -> Outcom
 }
 
 fn live(nodes: &mut Nodes<'_>, options: &Options, tools: &Tools) -> Outcome {
-    let mut random = SmallRng::from_os_rng();
+    let mut random = crate::seeded();
     nodes.start_together(&ids().collect::<Vec<_>>())?;
     let clients = Clients::records(nodes, tools, &mut random)?;
     let controller =

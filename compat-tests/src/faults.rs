@@ -2,7 +2,7 @@
 //! (a loop-mounted ext4 that is shut down), damaged files. The broker runs as a process, clients produce and read all the
 //! while, and what they saw goes to the `checker`.
 //!
-//! What a machine does not allow is not counted as a test; one line says so.
+//! What a machine does not allow is counted as skipped.
 
 mod broker;
 mod damage;
@@ -17,7 +17,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rand::{SeedableRng, rngs::SmallRng};
 
-use crate::{Outcome, cluster::Tools, deviations::glob, print_line, print_result};
+use crate::{
+    Outcome,
+    cluster::Tools,
+    print_line,
+    verdict::{Counts, is_named, needs},
+};
 
 /// What to run.
 pub(crate) struct Plan {
@@ -39,21 +44,18 @@ enum Need {
 }
 
 impl Need {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Nothing => "nothing",
-            Self::Strace => "strace that may attach to processes",
-            Self::Mount => "loop mounts and the shutdown call of ext4",
-        }
-    }
-
     fn probe(self) -> Outcome {
         match self {
             Self::Nothing => Ok(()),
-            Self::Strace => strace::probe(),
-            Self::Mount => loop_disk::probe(),
+            Self::Strace => needs("strace that may attach to processes", strace::probe()),
+            Self::Mount => needs_loop_mounts(),
         }
     }
+}
+
+/// A test cannot run unless it may mount a file system and cut its power.
+pub(crate) fn needs_loop_mounts() -> Outcome {
+    needs("loop mounts and the shutdown call of ext4", loop_disk::probe())
 }
 
 /// One test.
@@ -70,52 +72,38 @@ struct Bench<'a> {
     rounds: u32,
 }
 
-fn cases() -> impl Iterator<Item = &'static Case> {
+fn cases() -> impl Iterator<Item = &'static Case> + Clone {
     [system_calls::CASES, full_disk::CASES, power_cut::CASES, damage::CASES, dead_letters::CASES].into_iter().flatten()
 }
 
 /// The names of all cases.
-pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+pub(crate) fn names() -> impl Iterator<Item = &'static str> + Clone {
     cases().map(|case| case.name)
 }
 
 /// Runs the cases of the plan; true if all are well.
 pub(crate) fn run(plan: &Plan, tools: &Tools) -> bool {
-    let wants =
-        |name: &str| plan.only.as_ref().is_none_or(|only| only.split(',').any(|part| glob(&format!("*{part}*"), name)));
-    let mut chosen: Vec<&Case> = cases().filter(|case| wants(case.name)).collect();
-    for need in [Need::Strace, Need::Mount] {
-        if !chosen.iter().any(|case| case.need == need) {
-            continue;
-        }
-        if let Err(error) = need.probe() {
-            let without: Vec<&str> = chosen.iter().filter(|case| case.need == need).map(|case| case.name).collect();
-            let error = error.to_string();
-            let reason = error.lines().next().unwrap_or_default();
-            print_line(&format!("not counted, for want of {} ({reason}): {}", need.name(), without.join(", ")));
-            chosen.retain(|case| case.need != need);
-        }
-    }
+    let chosen: Vec<&Case> =
+        cases().filter(|case| plan.only.as_ref().is_none_or(|only| is_named(only, case.name))).collect();
     print_line(&format!("\nrunning {} tests\nfaults: seed {}", chosen.len(), plan.seed));
-    let mut failed = 0;
-    for case in &chosen {
+    let mut counts = Counts::default();
+    for case in chosen {
         // A case has the same seed whether the others run or not.
         let mut hasher = DefaultHasher::new();
         (plan.seed, case.name).hash(&mut hasher);
         let random = SmallRng::seed_from_u64(hasher.finish());
-        let outcome = (case.run)(&mut Bench { tools, random, rounds: plan.rounds });
-        match outcome {
-            Ok(()) => print_line(&format!("test faults {} ... ok", case.name)),
-            Err(error) => {
-                failed += 1;
-                print_line(&format!("test faults {} ... FAILED\n    seed {}: {error}", case.name, plan.seed));
+
+        let outcome = case.need.probe().and_then(|()| {
+            (case.run)(&mut Bench { tools, random, rounds: plan.rounds }).map_err(|error| {
                 if plan.log {
                     print_line(&format!("---- log of the broker\n{}", broker::last_log()));
                 }
-            }
-        }
+                format!("seed {}: {error}", plan.seed).into()
+            })
+        });
+        counts.add(&format!("faults {}", case.name), &outcome);
     }
-    print_result(chosen.len() - failed, failed)
+    counts.finish()
 }
 
 /// An error unless something holds.

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::{
     Outcome,
     cluster::{Config, Program, Tools},
-    faults::loop_disk,
+    faults::needs_loop_mounts,
     logged_errors::LoggedErrors,
     print_line,
     raw::{
@@ -64,11 +64,8 @@ const CONFIG: Config = &[("log.initial.task.delay.ms", "0")];
 
 /// True if every cure that has `only` in its name works.
 pub(crate) fn run(tools: &Tools, only: Option<&str>) -> bool {
-    if let Err(error) = loop_disk::probe() {
-        print_line(&format!("not counted, for want of loop mounts: {error}"));
-        return true;
-    }
     side_by_side::run("full-cluster", CURES, only, |name, (segment_bytes, cure)| {
+        needs_loop_mounts()?;
         let network = Network::loopback(NODES)?;
         let mut nodes = Nodes::prepare(&network, &Program::milena(tools), CONFIG)?;
         nodes.give_disks(DISK_MIB)?;
@@ -84,7 +81,7 @@ fn expire(nodes: &mut Nodes<'_>) -> Outcome {
 }
 
 fn live(nodes: &mut Nodes<'_>, segment_bytes: &str, cure: Cure) -> Outcome {
-    let random = &mut SmallRng::from_os_rng();
+    let random = &mut crate::seeded();
     nodes.create_topic_with(BULK, PARTITIONS + 1, &[("segment.bytes", segment_bytes)])?;
     // Retention removes no segment with records above the high watermark, and that stands still while one broker is left. Each
     // of the other partitions can end with such records, so the last one gets only records that all replicas have.

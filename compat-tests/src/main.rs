@@ -43,23 +43,26 @@ mod streams_failover;
 mod testbed;
 mod tiering;
 mod upgrade;
+mod verdict;
 mod zookeeper;
 
 use std::{
     error::Error,
     path::Path,
     process::{Command, ExitCode},
+    sync::LazyLock,
     time::Duration,
 };
 
 use clap::{Parser, Subcommand};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{SeedableRng, rngs::SmallRng};
 
 use crate::{
     cluster::{Placement, Tools},
     deviations::Deviations,
     recording::Recordings,
     runner::{Plan, Reference, Sides},
+    verdict::{Counts, check_names},
 };
 
 /// Errors here are for a person to read.
@@ -212,7 +215,7 @@ enum Task {
         /// Only the pages with this in their names. The page `kubernetes` runs only with exactly that name.
         #[arg(long)]
         only: Option<String>,
-        /// Also the move from a hosted Kafka, which takes long.
+        /// Also the guides that need Telegraf or a running Kafka.
         #[arg(long)]
         all: bool,
     },
@@ -264,16 +267,23 @@ fn run(task: Task) -> Outcome<bool> {
             let jobs = jobs.unwrap_or(usual_jobs);
             let plan = Plan { only, skip, sides, three_nodes, own_tools, show, shown_differences, log, jobs };
             let mut scenarios = scenarios::all();
+            check_names(plan.skip.as_deref(), scenarios.iter().map(|scenario| scenario.name))?;
             scenarios.retain(|scenario| !three_nodes || scenario.on_three_nodes != Placement::OneNode);
             let uses_tools = |name: &str| name.starts_with("cli/") || name.starts_with("disk/dump-log");
             scenarios.retain(|scenario| !own_tools || uses_tools(scenario.name));
+            check_names(plan.only.as_deref(), scenarios.iter().map(|scenario| scenario.name))?;
             Ok(runner::run(&plan, &tools, &scenarios, &reference()?))
         }
         Task::Record { only, outdated, jobs } => {
             let reference = reference()?;
             let mut scenarios = scenarios::all();
+            check_names(only.as_deref(), scenarios.iter().map(|scenario| scenario.name))?;
             if outdated {
                 scenarios.retain(|scenario| !reference.recordings.is_current(scenario, &reference.deviations));
+                if scenarios.is_empty() {
+                    print_line("no recording is outdated");
+                    return Ok(true);
+                }
             }
             let plan = Plan {
                 only,
@@ -308,7 +318,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Failover(options) => failover::run(&options, &tools).map(|()| true),
         Task::ManyPartitions { thousands } => failover::many::run(thousands, &tools).map(|()| true),
         Task::Faults { only, seed, rounds, log } => {
-            let seed = seed.unwrap_or_else(|| u64::from(SmallRng::from_os_rng().random::<u32>()));
+            let seed = seed.unwrap_or_else(self::seed);
+            check_names(only.as_deref(), faults::names())?;
             Ok(faults::run(&faults::Plan { only, seed, rounds, log }, &tools))
         }
         Task::Planted { only } => planted::run(&tools, only.as_deref()),
@@ -348,9 +359,23 @@ pub(crate) fn run_command(command: &mut Command) -> Outcome {
 
 /// Prints the last line of a suite, as `cargo test` does. Returns whether no test failed.
 pub(crate) fn print_result(passed: usize, failed: usize) -> bool {
-    let verdict = if failed == 0 { "ok" } else { "FAILED" };
-    print_line(&format!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored"));
-    failed == 0
+    Counts { passed, failed, skipped: 0 }.finish()
+}
+
+/// The seed of a suite that is given none: the one in `MILENA_SEED`, or a new one.
+pub(crate) fn seed() -> u64 {
+    static SEED: LazyLock<u64> = LazyLock::new(|| {
+        let named = std::env::var("MILENA_SEED").ok().and_then(|seed| seed.parse().ok());
+        let seed = named.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+        print_line(&format!("MILENA_SEED={seed}"));
+        seed
+    });
+    *SEED
+}
+
+/// Random numbers that follow from [`seed`].
+pub(crate) fn seeded() -> SmallRng {
+    SmallRng::seed_from_u64(seed())
 }
 
 /// One line of output.

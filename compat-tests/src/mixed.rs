@@ -53,7 +53,7 @@ fn check(nodes: &mut Nodes<'_>, builds: &[Program; 2], tools: &Tools, has_groups
         nodes.launch(id)?;
     }
     nodes.start_together(&[])?;
-    let mut random = SmallRng::from_os_rng();
+    let mut random = crate::seeded();
     let clients =
         if has_groups { Clients::groups(nodes, &mut random) } else { Clients::records(nodes, tools, &mut random) }?;
 

@@ -6,10 +6,15 @@ use std::{
     process::Command,
     sync::{Mutex, mpsc},
     thread,
-    time::{Duration, Instant},
 };
 
-use crate::{Outcome, cluster::Tools, print_line, print_result};
+use crate::{
+    Outcome,
+    cluster::Tools,
+    print_line,
+    verdict::{Counts, check_names, is_named, needs},
+    zookeeper::setup::require,
+};
 
 /// Names the bug; read by the test build only.
 pub(crate) const VARIABLE: &str = "MILENA_PLANTED_BUG";
@@ -113,16 +118,15 @@ enum Ended {
     Passed,
     /// With what it said of the first failure.
     Failed(String),
-    /// This machine does not allow it.
-    NotCounted,
 }
 
 /// Runs everything, or only the bugs whose names hold `only`; true if all is as it should be.
 pub(crate) fn run(tools: &Tools, only: Option<&str>) -> Outcome<bool> {
     let planted = binary(tools);
-    let mut tally = Tally::default();
+    check_names(only, BUGS.iter().map(|(bug, _)| *bug))?;
+    let mut counts = Counts::default();
     print_line("\nrunning the tests of the tests");
-    let bugs = BUGS.into_iter().filter(|(bug, _)| only.is_none_or(|only| bug.contains(only)));
+    let bugs = BUGS.into_iter().filter(|(bug, _)| only.is_none_or(|only| is_named(only, bug)));
     let mut trials: Vec<Trial<'_>> = bugs
         .map(|(bug, part)| Trial {
             name: format!("{bug}-is-noticed-by-{}", part.name()),
@@ -140,16 +144,21 @@ pub(crate) fn run(tools: &Tools, only: Option<&str>) -> Outcome<bool> {
         if tools.milena.canonicalize()? != planted.canonicalize()? {
             let ignores = "the-binary-ignores-the-variable".to_owned();
             trials.push(without_a_bug(ignores, WRONG_CHECKSUM, &tools.milena, "SkipCrcOfProducers"));
-            tally.expect("the-binary-does-not-know-the-variable", !knows_the_variable(&tools.milena)?);
+            counts.add(
+                "planted the-binary-does-not-know-the-variable",
+                &require(!knows_the_variable(&tools.milena)?, "no trace"),
+            );
         }
-        tally.expect("the-test-build-knows-the-variable", knows_the_variable(&planted)?);
+        counts.add("planted the-test-build-knows-the-variable", &require(knows_the_variable(&planted)?, "its name"));
     }
-    run_side_by_side(trials, |trial, ended, took| tally.count(trial, ended, took));
-    Ok(tally.finish())
+    run_side_by_side(trials, |trial, ended| {
+        counts.add(&format!("planted {}", trial.name), &judge(ended, trial.expected))
+    });
+    Ok(counts.finish())
 }
 
-/// Runs the trials in their order, some of them at the same time, and hands over how each ended and what time it took.
-fn run_side_by_side(trials: Vec<Trial<'_>>, mut on_end: impl FnMut(&Trial<'_>, Outcome<Ended>, Duration)) {
+/// Runs the trials in their order, some of them at the same time, and hands over how each ended.
+fn run_side_by_side(trials: Vec<Trial<'_>>, mut on_end: impl FnMut(&Trial<'_>, Outcome<Ended>)) {
     let waiting = Mutex::new(trials.into_iter());
     let (sender, ends) = mpsc::channel();
     thread::scope(|scope| {
@@ -158,16 +167,15 @@ fn run_side_by_side(trials: Vec<Trial<'_>>, mut on_end: impl FnMut(&Trial<'_>, O
             let next = || waiting.lock().expect("nobody panics with this lock").next();
             scope.spawn(move || {
                 while let Some(trial) = next() {
-                    let started = Instant::now();
                     let ended = trial.run();
                     // The receiver lives as long as the scope of these threads.
-                    let _ = sender.send((trial, ended, started.elapsed()));
+                    let _ = sender.send((trial, ended));
                 }
             });
         }
         drop(sender);
-        for (trial, ended, took) in ends {
-            on_end(&trial, ended, took);
+        for (trial, ended) in ends {
+            on_end(&trial, ended);
         }
     });
 }
@@ -186,8 +194,8 @@ impl Trial<'_> {
         command.args(self.part.only.map(|case| ["--only", case]).into_iter().flatten());
         let output = command.env("MILENA_BIN", self.milena).env(VARIABLE, self.bug).output()?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        if said.contains("not counted, for want of") {
-            return Ok(Ended::NotCounted);
+        if let Some((_, reason)) = said.split_once("... ignored, ") {
+            needs("a test that cannot run", Err(reason.into()))?;
         }
         if output.status.success() {
             return Ok(Ended::Passed);
@@ -205,44 +213,15 @@ fn knows_the_variable(binary: &PathBuf) -> Outcome<bool> {
     Ok(bytes.windows(VARIABLE.len()).any(|window| window == VARIABLE.as_bytes()))
 }
 
-#[derive(Default)]
-struct Tally {
-    passed: usize,
-    failed: usize,
-}
-
-impl Tally {
-    fn count(&mut self, trial: &Trial<'_>, ended: Outcome<Ended>, took: Duration) {
-        let name = &trial.name;
-        match (ended, trial.expected) {
-            (Ok(Ended::Failed(said)), Expected::Complaint) => {
-                self.passed(name, Some(took));
-                print_line(&format!("    {said}"));
-            }
-            (Ok(Ended::Passed), Expected::Content) => self.passed(name, Some(took)),
-            (Ok(Ended::Passed), Expected::Complaint) => self.failed(name, "nothing in the suite notices it"),
-            (Ok(Ended::Failed(said)), Expected::Content) => self.failed(name, &said),
-            (Ok(Ended::NotCounted), _) => print_line(&format!("not counted: {name}")),
-            (Err(error), _) => self.failed(name, &error.to_string()),
+/// The verdict on a trial.
+fn judge(ended: Outcome<Ended>, expected: Expected) -> Outcome {
+    match (ended?, expected) {
+        (Ended::Failed(said), Expected::Complaint) => {
+            print_line(&format!("noticed: {said}"));
+            Ok(())
         }
-    }
-
-    fn passed(&mut self, name: &str, took: Option<Duration>) {
-        self.passed += 1;
-        let took = took.map_or_else(String::new, |took| format!(" <{:.3}s>", took.as_secs_f64()));
-        print_line(&format!("test planted {name} ... ok{took}"));
-    }
-
-    fn failed(&mut self, name: &str, why: &str) {
-        self.failed += 1;
-        print_line(&format!("test planted {name} ... FAILED\n    {why}"));
-    }
-
-    fn expect(&mut self, name: &str, holds: bool) {
-        if holds { self.passed(name, None) } else { self.failed(name, "it is not so") }
-    }
-
-    fn finish(self) -> bool {
-        print_result(self.passed, self.failed)
+        (Ended::Passed, Expected::Content) => Ok(()),
+        (Ended::Passed, Expected::Complaint) => Err("nothing in the suite notices it".into()),
+        (Ended::Failed(said), Expected::Content) => Err(said.into()),
     }
 }

@@ -14,12 +14,13 @@ use crate::{
     cluster::{Cluster, Config, Kind, Release, Tools},
     compare::differences,
     context::Context,
-    deviations::{Deviations, Normalised, OWN_TOOLS, glob},
+    deviations::{Deviations, Normalised, OWN_TOOLS},
     java::SharedJvm,
     logged_errors::LoggedErrors,
     print_line, print_result,
     recording::Recordings,
     scenarios::Scenario,
+    verdict::is_named,
 };
 
 /// How many of the slowest scenarios are named at the end.
@@ -107,7 +108,7 @@ impl Plan {
     }
 
     fn wants(&self, name: &str) -> bool {
-        let is_in = |list: &String| list.split(',').any(|part| glob(&format!("*{part}*"), name));
+        let is_in = |list: &String| is_named(list, name);
         self.only.as_ref().is_none_or(is_in) && !self.skip.as_ref().is_some_and(is_in)
     }
 }

@@ -2,11 +2,15 @@
 
 use std::{
     iter,
-    sync::atomic::{AtomicUsize, Ordering},
+    panic::{self, AssertUnwindSafe},
+    sync::{Mutex, mpsc},
     thread,
 };
 
-use crate::{Outcome, print_line, print_result};
+use crate::{
+    Outcome, print_line,
+    verdict::{Counts, check_names, is_named},
+};
 
 /// Each test runs a cluster.
 const JOBS: usize = 3;
@@ -29,23 +33,30 @@ pub(crate) fn run_with<T: Sync>(
     only: Option<&str>,
     test: impl Fn(&str, &T) -> Outcome + Sync,
 ) -> bool {
-    let chosen: Vec<_> = tests
-        .iter()
-        .filter(|(name, _)| only.is_none_or(|parts| parts.split(',').any(|part| name.contains(part))))
-        .collect();
+    let mut counts = Counts::default();
+    if let refused @ Err(_) = check_names(only, tests.iter().map(|(name, _)| *name)) {
+        counts.add(&format!("{suite} --only"), &refused);
+        return counts.finish();
+    }
+    let chosen: Vec<_> = tests.iter().filter(|(name, _)| only.is_none_or(|list| is_named(list, name))).collect();
     print_line(&format!("\nrunning {} tests", chosen.len()));
-    let passes = |(name, input): &(&str, T)| {
-        let outcome = test(name, input);
-        let verdict = outcome.as_ref().map_or_else(|error| format!("FAILED\n    {error}"), |()| "ok".to_owned());
-        print_line(&format!("test {suite} {name} ... {verdict}"));
-        outcome.is_ok()
-    };
-    let next = AtomicUsize::new(0);
-    let work =
-        || iter::from_fn(|| chosen.get(next.fetch_add(1, Ordering::Relaxed))).filter(|test| passes(test)).count();
-    let passed: usize = thread::scope(|scope| {
-        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().filter_map(|worker| worker.join().ok()).sum()
+
+    let (waiting, (sender, outcomes)) = (Mutex::new(chosen.iter()), mpsc::channel());
+    let next = || waiting.lock().expect("nobody panics with this lock").next();
+    thread::scope(|scope| {
+        for sender in iter::repeat_n(sender, jobs) {
+            let (next, test) = (&next, &test);
+            scope.spawn(move || {
+                while let Some((name, input)) = next() {
+                    let outcome = panic::catch_unwind(AssertUnwindSafe(|| test(name, input)));
+                    // The receiver lives as long as the scope of these threads.
+                    _ = sender.send((name, outcome.unwrap_or_else(|_| Err("it has panicked".into()))));
+                }
+            });
+        }
+        for (name, outcome) in outcomes {
+            counts.add(&format!("{suite} {name}"), &outcome);
+        }
     });
-    print_result(passed, chosen.len() - passed)
+    counts.finish()
 }

@@ -54,7 +54,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
         let network = Network::loopback(NODES)?;
         let config = [crash_groups::CONFIG, &[FREQUENT_SNAPSHOTS]].concat();
         let mut nodes = Nodes::start(&network, earlier.clone(), &config)?;
-        let mut random = SmallRng::from_os_rng();
+        let mut random = crate::seeded();
         let clients = if has_groups {
             Clients::groups(&nodes, &mut random)
         } else {

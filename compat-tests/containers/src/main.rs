@@ -86,6 +86,9 @@ fn main() -> Outcome<ExitCode> {
     let is_chosen = |test: &Test| arguments.only.iter().any(|part| test.0.contains(part));
     let of_release = RELEASE_TESTS.iter().filter(|_| arguments.release.is_some());
     let tests: Vec<Test> = TESTS.iter().chain(of_release).copied().filter(is_chosen).collect();
+    if let Some(part) = arguments.only.iter().find(|part| !tests.iter().any(|test| test.0.contains(*part))) {
+        return Err(format!("no test has \"{part}\" in its name").into());
+    }
     let passed = if arguments.apart {
         run(&tests)?
     } else if let Err(error) = shell::run(&format!("unshare {} dockerd --version", APART.join(" "))) {

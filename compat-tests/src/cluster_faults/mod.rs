@@ -30,7 +30,7 @@ use crate::{
     cluster::{Program, Tools},
     crash_groups,
     logged_errors::LoggedErrors,
-    print_line, print_result,
+    print_line,
     testbed::{
         FREQUENT_SNAPSHOTS, PAST, changes,
         clients::Clients,
@@ -40,6 +40,7 @@ use crate::{
         nodes::{NODES, Nodes, SYNCED, ids},
         results,
     },
+    verdict::{Counts, needs_namespaces},
 };
 use fault::Fault;
 use progress::Progress;
@@ -89,11 +90,12 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
     if let Some(seed) = options.round {
         return Ok(round(seed, options, tools));
     }
-    let may_be_apart = Command::new(APART[0]).args(&APART[1..]).arg("true").status().is_ok_and(|ended| ended.success());
+    let (mut counts, namespaces) = (Counts::default(), needs_namespaces(&APART[1..]));
+    let may_be_apart = namespaces.is_ok();
     if !may_be_apart {
-        print_line("the network and the disks stay whole: this machine allows no namespaces");
+        counts.add("cluster-faults with faults of the network and the disks", &namespaces);
     }
-    let seed = options.seed.unwrap_or_else(|| u64::from(SmallRng::from_os_rng().random::<u32>()));
+    let seed = options.seed.unwrap_or_else(crate::seed);
     let rounds = options.rounds.unwrap_or(if options.seed.is_some() { 1 } else { 12 });
     let end = options.minutes.map(|minutes| Instant::now() + Duration::from_mins(minutes));
     let mut progress = Progress::new(seed);
@@ -116,7 +118,9 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         let ended = round.env("TMPDIR", scratch.path()).status()?;
         progress.note(ended.success())?;
     }
-    Ok(print_result((progress.passed - passed_before) as usize, (progress.failed - failed_before) as usize))
+    counts.passed = (progress.passed - passed_before) as usize;
+    counts.failed = (progress.failed - failed_before) as usize;
+    Ok(counts.finish())
 }
 
 /// Runs one round and says how it went.

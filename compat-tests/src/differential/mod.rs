@@ -62,7 +62,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
     }
     let milena = start(Kind::Milena, tools)?;
 
-    let first = options.seed.unwrap_or_else(|| u64::from(SmallRng::from_os_rng().random::<u32>()));
+    let first = options.seed.unwrap_or_else(crate::seed);
     let mut tally = Tally::default();
     for seed in (0..options.requests.div_ceil(ROUND)).map(|round| first.wrapping_add(round)) {
         // A Kafka that is kept still has the groups and transactional ids of earlier runs.

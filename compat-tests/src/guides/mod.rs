@@ -16,7 +16,8 @@ use crate::{
     Outcome,
     cluster::{Program, Release, Tools},
     logged_errors::LoggedErrors,
-    print_line, side_by_side,
+    print_line, run_command, side_by_side,
+    verdict::needs,
 };
 use page::Page;
 
@@ -32,23 +33,20 @@ const GUIDES: [&str; 10] = [
     "../security",
     "../recovery",
 ];
-/// The gate leaves out this guide, which starts a Kafka and waits for a cut-over.
-const SLOW: &str = "moving-from-a-hosted-kafka";
+/// The gate leaves these out. One waits for the cut-over from a Kafka, and the other needs Telegraf.
+const SLOW: [&str; 2] = ["moving-from-a-hosted-kafka", "metrics-pipeline"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] =
     &[("recovery", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
 const TIMEOUT_SECONDS: &str = "300";
 
-/// True if every guide does what its page says. [`SLOW`] runs with `all`, or if `only` names it.
+/// True if every guide does what its page says. Those in [`SLOW`] run with `all`, or if `only` names them.
 pub(crate) fn run(tools: &Tools, only: Option<&str>, all: bool) -> bool {
-    if !apart("true").status().is_ok_and(|ended| ended.success()) {
-        print_line(&format!("not counted, for want of namespaces: the guides {}", GUIDES.join(", ")));
-        return std::env::var("CI").as_deref() != Ok("true");
-    }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
     let pages = GUIDES.map(|name| (name.trim_start_matches("../"), folder.join(name).with_extension("md")));
-    let pages: Vec<_> = pages.into_iter().filter(|(name, _)| all || only.is_some() || *name != SLOW).collect();
+    let pages: Vec<_> = pages.into_iter().filter(|(name, _)| all || only.is_some() || !SLOW.contains(name)).collect();
     side_by_side::run("guides", &pages, only, |name, path| {
+        needs("namespaces", run_command(&mut apart("true")))?;
         follow(name, &Page::parse(&fs::read_to_string(path)?), tools)
     })
 }

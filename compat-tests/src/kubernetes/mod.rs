@@ -34,6 +34,7 @@ use crate::{
     cluster::{SOURCES, Tools},
     logged_errors::LoggedErrors,
     print_line, run_command, side_by_side,
+    verdict::{needs_namespaces, needs_program},
 };
 use cases::CASES;
 use site::Site;
@@ -60,13 +61,11 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         return run_case(name, tools).map(|()| true);
     }
     let cases = if options.all || options.only.is_some() { CASES } else { &CASES[..1] };
-    let may_be_apart = run_command(Command::new("unshare").args(APART).arg("true")).is_ok();
-    if !may_be_apart || !tools.dir.join("kubernetes/bin/helm").exists() {
-        print_line("these tests need root, and the programs of Kubernetes that `cargo xtask tools` installs");
-        print_line(&format!("\ntest result: ok. 0 passed; 0 failed; {} ignored", cases.len()));
-        return Ok(true);
-    }
-    Ok(side_by_side::run_with(2, "kubernetes", cases, options.only.as_deref(), |name, _| run_apart(name, tools)))
+    Ok(side_by_side::run_with(2, "kubernetes", cases, options.only.as_deref(), |name, _| {
+        needs_namespaces(&APART)?;
+        needs_program(&tools.dir.join("kubernetes/bin/helm"))?;
+        run_apart(name, tools)
+    }))
 }
 
 /// Runs only the case that follows the guide.
@@ -90,6 +89,7 @@ fn run_apart(name: &str, tools: &Tools) -> Outcome {
     let path = format!("{}:{}", tools.dir.join("kubernetes/bin").canonicalize()?.display(), env::var("PATH")?);
     // Helm and kubectl keep their files below HOME.
     again.env_clear().env("PATH", path).env("HOME", &home).env("KUBECONFIG", home.join("kubeconfig"));
+    again.env("MILENA_SEED", crate::seed().to_string());
     let output = again.env("MILENA_BIN", tools.milena.canonicalize()?).output()?;
     if output.status.success() {
         return Ok(fs::remove_dir_all(&logs)?);

@@ -127,7 +127,7 @@ impl Site {
     pub(super) fn under_load_on(&self, brokers: [&'static str; 3], steps: impl FnOnce() -> Outcome) -> Outcome {
         self.exec("kafka-0", &format!("milena topics --create --topic {TOPIC} --partitions {PARTITIONS} {IN_POD}"))?;
         until_whole(brokers)?;
-        let records = Records::start(BOOTSTRAP, None, &mut SmallRng::from_os_rng())?;
+        let records = Records::start(BOOTSTRAP, None, &mut crate::seeded())?;
         let watcher = Watcher::start(&self.shared, brokers);
 
         let outcome = steps().and_then(|()| until_ready(&VOTERS)).and_then(|()| until_whole(brokers));

@@ -48,7 +48,7 @@ pub(super) fn under_load(pair: &mut Pair, work: impl FnOnce(&mut Pair) -> Outcom
     pair.follow()?;
     pair.until_caught_up(TOPIC)?;
 
-    let load = Records::start(&pair.source.bootstrap(), None, &mut SmallRng::from_os_rng())?;
+    let load = Records::start(&pair.source.bootstrap(), None, &mut crate::seeded())?;
     let outcome = work(pair);
     let checked = load.finish_at(|partition| {
         pair.until_caught_up(TOPIC)?;

@@ -180,13 +180,7 @@ pub(super) fn quota(pair: &mut Pair) -> Outcome {
 
 /// A full disk holds the copy, and it goes on by itself when there is room.
 pub(super) fn full_disk(pair: &mut Pair) -> Outcome {
-    let disk = match LoopDisk::create(48) {
-        Ok(disk) => disk,
-        Err(error) => {
-            print_line(&format!("not counted, for want of loop mounts: {error}"));
-            return Ok(());
-        }
-    };
+    let disk = LoopDisk::create(48)?;
     let (node, data) = (pair.target.node(1), disk.log_dir()?);
     node.add_settings(&format!("log.dirs={}\nmetadata.log.dir={}\n", data.display(), node.data_dir().display()))?;
     pair.errors.declare(&[NO_ROOM, "is offline until there is room"]);

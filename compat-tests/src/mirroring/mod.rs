@@ -18,6 +18,7 @@ use clap::Args;
 use crate::{
     Outcome,
     cluster::{Release, Tools},
+    faults::needs_loop_mounts,
     moving::site::{Layout, Quorum, Side},
     planted, side_by_side,
     zookeeper::setup::require,
@@ -67,7 +68,9 @@ const TIERED: Layout = Layout {
     ..ONE
 };
 
-/// The gate runs the first one.
+const FULL_DISK: &str = "full-disk";
+
+/// Without `--all`, only the first one runs.
 const CASES: &[(&str, Case)] = &[
     ("move-from-4.4", (Side::Kafka, ONE, ONE, cut_over::whole_move)),
     ("move-from-3.3", (Side::Kafka, KAFKA_3_3, ONE, cut_over::whole_move)),
@@ -95,7 +98,7 @@ const CASES: &[(&str, Case)] = &[
     ("reassignment-and-roll", (Side::Milena, ONE, THREE, features::reassignment_and_roll)),
     ("decommission", (Side::Milena, ONE, SHRINKING, features::decommission)),
     ("quota", (Side::Kafka, ONE, ONE, features::quota)),
-    ("full-disk", (Side::Milena, ONE, ONE, features::full_disk)),
+    (FULL_DISK, (Side::Milena, ONE, ONE, features::full_disk)),
     ("release", (Side::Milena, ONE, ONE, features::release)),
 ];
 
@@ -122,6 +125,9 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
 }
 
 fn run_case(tools: &Tools, name: &str, (side, source, target, test): &Case, bug: &str) -> Outcome {
+    if name == FULL_DISK {
+        needs_loop_mounts()?;
+    }
     let mut pair = Pair::create(tools, *side, *source, *target)?;
     bug.clone_into(&mut pair.target.bug);
     pair.attempt(name, test)

@@ -204,7 +204,7 @@ pub(super) fn gone_node(site: &mut Site) -> Outcome {
 
 /// Adoptions and releases are killed in the middle. Kafka starts after the last one.
 pub(super) fn interrupted(site: &mut Site) -> Outcome {
-    let seed = std::env::var("SEED").map_or(Ok(u64::from(rand::random::<u32>())), |seed| seed.parse())?;
+    let seed = crate::seed();
     let mut random = SmallRng::seed_from_u64(seed);
     let mut rounds = || {
         for round in 0..INTERRUPTED_ROUNDS {
@@ -224,7 +224,7 @@ pub(super) fn interrupted(site: &mut Site) -> Outcome {
         site.launch(Kafka, ALL)?;
         require_records(site, ACKNOWLEDGED + 2)
     };
-    rounds().map_err(|error| format!("with SEED={seed}: {error}").into())
+    rounds().map_err(|error| format!("with MILENA_SEED={seed}: {error}").into())
 }
 
 /// Launches all nodes, kills some after a random number of changes on the disks, and launches those again.

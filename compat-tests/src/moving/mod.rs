@@ -67,7 +67,7 @@ const TRIMMED: &str = "metadata.log.segment.ms=2000\n\
     metadata.max.retention.ms=1\n\
     share.coordinator.state.topic.num.partitions=7\n";
 
-/// The gate runs the first one.
+/// Without `--all`, only the first one runs.
 const CASES: &[(&str, Case)] = &[
     ("one-node-4.4", (Start::New(Layout { roles: ONE, ..USUAL }), trips::round_trip)),
     ("round-trip-4.4-with-share", (Start::New(USUAL), trips::with_share_groups)),

@@ -50,7 +50,7 @@ const THREE: Layout = Layout {
 
 type Case = fn(&Tools, &str) -> Outcome;
 
-/// The gate runs the first two.
+/// Without `--all`, only the first two run.
 const CASES: &[(&str, Case)] = &[
     ("python", |tools, name| on(tools, name, ONE, |site, all| clients::run(site, &all[0], &[Library::Python]))),
     ("two-kills", |tools, name| on(tools, name, THREE, |site, all| kills::run(site, all, 2))),

@@ -28,6 +28,7 @@ use crate::{
         nodes::{NODES, PATIENCE, ids},
         transactions::{Transaction, Write},
     },
+    verdict::needs_program,
 };
 use load::Load;
 use reading::{Batches, ISOLATION_LEVELS, Step};
@@ -73,18 +74,8 @@ const CASES: [(&str, Case); 5] = [
 /// True if all cases pass.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
     let cases = if options.all || options.only.is_some() { &CASES[..] } else { &CASES[..1] };
-    let program = options.store.program(tools);
-    if !program.exists() {
-        let task = if options.store == Kind::S3 { "tools" } else { "emulators" };
-        print_line(&format!(
-            "{} is missing; `cargo xtask {task}` installs it, or says what it needs",
-            program.display()
-        ));
-        print_line(&format!("\ntest result: ok. 0 passed; 0 failed; {} ignored", cases.len()));
-        return true;
-    }
-
     side_by_side::run_with(2, "tiering", cases, options.only.as_deref(), |name, (case, declared)| {
+        needs_program(&options.store.program(tools))?;
         let network = Network::loopback(NODES)?;
         let mut site = Site::start(&network, tools, options.store)?;
         let mut errors = LoggedErrors::default();
@@ -98,7 +89,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
 }
 
 fn life(site: &mut Site<'_>, options: &Options) -> Outcome {
-    let seed = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+    let seed = options.seed.unwrap_or_else(crate::seed);
     print_line(&format!("the life of a topic has the seed {seed}"));
     let mut random = SmallRng::seed_from_u64(seed);
     site.create_topic(TOPIC, PARTITIONS)?;
