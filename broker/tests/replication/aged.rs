@@ -94,13 +94,14 @@ fn a_deleted_key_does_not_return_with_an_older_copy_whose_broker_restarts() {
     for is_whole_disk in [true, false] {
         let mut cluster = Cluster::start_with(COMPACTING);
         let leader = cluster.add_broker();
+        cluster.set(leader, COMPACTING);
         cluster.start(leader);
         cluster.create_topic(&[leader, 3]);
         cluster.put("key", Some("old"));
         cluster.stop(3);
         let original = if is_whole_disk { cluster.log_dir(3) } else { cluster.log_dir(3).join(format!("{TOPIC}-0")) };
         let copy = cluster.dir().join("copy");
-        assert!(std::process::Command::new("cp").arg("-a").args([&original, &copy]).status().unwrap().success());
+        assert!(Command::new("cp").arg("-a").args([&original, &copy]).status().unwrap().success());
 
         cluster.start(3);
         cluster.put("key", None);

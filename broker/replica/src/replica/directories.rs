@@ -147,12 +147,7 @@ const WISHES_MAX: usize = 10_000;
 impl Directories {
     /// Takes over opened and formatted log dirs and starts a committer for each. The broker ends with the one of
     /// `metadata_log_dir`.
-    pub fn new(
-        dirs: Vec<FoundDir>,
-        metadata_log_dir: &Path,
-        recovery_threads: usize,
-        env: &Env,
-    ) -> std::io::Result<Self> {
+    pub fn new(dirs: Vec<FoundDir>, metadata_log_dir: &Path, recovery_threads: usize, env: &Env) -> io::Result<Self> {
         let online = Online::new(dirs.iter().filter(|found| found.dir.is_some()).count());
         let all = dirs
             .into_iter()
@@ -180,7 +175,7 @@ impl Directories {
                     dir: RwLock::new(dir),
                 })
             })
-            .collect::<std::io::Result<_>>()?;
+            .collect::<io::Result<_>>()?;
         Ok(Self { all, online, recovery_threads, wishes: Mutex::default(), arriving: Mutex::default() })
     }
 
