@@ -187,9 +187,12 @@ fn a_partition_waits_for_the_disks_of_its_last_in_sync_replicas() {
         assert!(warning.contains("t-0") && warning.contains("--election-type unclean"), "{warning}");
         assert_eq!(cluster.partition().unwrap().leader_id, -1);
 
-        cluster.stop(1);
-        swap(&disks[0]);
-        cluster.start(1);
+        // After the kills, the broker that registers first may still see a leader and begin an empty log. Its old disk is then
+        // doubted, and does not end the wait alone.
+        let id = (1..=2).find(|id| cluster.log(*id).contains("t-0 has no log here")).unwrap();
+        cluster.stop(id);
+        swap(&disks[id as usize - 1]);
+        cluster.start(id);
         cluster.until_in_sync(&[1, 2, 3]);
         cluster.produce("b");
         assert_eq!(cluster.read_all().get(&offset).map(String::as_str), Some("not on broker 3"));
