@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::path::PathBuf;
 use std::process::Command;
 
 use milena_test_nodes::{Process, free_port, tools};

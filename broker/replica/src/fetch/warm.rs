@@ -292,6 +292,7 @@ mod tests {
 
     /// tmpfs refuses to say what is in memory in the way that disks do: each small fetch went to another thread.
     #[test]
+    #[ignore = "needs shm"]
     fn a_small_fetch_from_tmpfs_needs_no_other_thread() {
         let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));

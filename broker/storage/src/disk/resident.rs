@@ -101,16 +101,22 @@ fn from_page_start(position: u64, len: usize, page_bytes: usize) -> (u64, usize)
 #[cfg(test)]
 mod tests {
     use std::os::fd::AsFd as _;
-    use std::path::Path;
 
-    use rustix::fs::{Advice, fadvise, fdatasync};
+    use rustix::fs::{Advice, MemfdFlags, fadvise, fdatasync, memfd_create};
 
     use super::*;
 
     const LEN: usize = 50_000;
 
-    fn file(dir: &Path) -> std::fs::File {
-        let mut file = tempfile::tempfile_in(dir).unwrap();
+    fn on_tmpfs() -> std::fs::File {
+        filled(memfd_create("test", MemfdFlags::CLOEXEC).unwrap().into())
+    }
+
+    fn on_disk() -> std::fs::File {
+        filled(tempfile::tempfile().unwrap())
+    }
+
+    fn filled(mut file: std::fs::File) -> std::fs::File {
         io::Write::write_all(&mut file, &vec![7; LEN]).unwrap();
         file
     }
@@ -118,10 +124,9 @@ mod tests {
     /// tmpfs refuses the flag: every small fetch from there went to another thread.
     #[test]
     fn what_was_written_is_read_at_once_on_every_file_system() {
-        for dir in [Path::new("/dev/shm"), &std::env::temp_dir()] {
-            let file = file(dir);
+        for file in [on_tmpfs(), on_disk()] {
             let mut buffer = [0; 100];
-            assert_eq!(read_resident(file.as_fd(), &mut buffer, 4_090), 100, "{}", dir.display());
+            assert_eq!(read_resident(file.as_fd(), &mut buffer, 4_090), 100, "{file:?}");
             assert_eq!(buffer, [7; 100]);
             assert_eq!(PageCache::of(file.as_fd()).first_missing(file.as_fd(), 0, LEN), None);
         }
@@ -130,7 +135,7 @@ mod tests {
     /// What is on the device only must be missed by both ways of asking, or a connection would wait for it.
     #[test]
     fn a_mapping_agrees_with_the_flag() {
-        let file = file(&std::env::temp_dir());
+        let file = on_disk();
         assert_eq!(first_missing_of_mapping(file.as_fd(), 5_000, LEN - 5_000), None);
         fdatasync(&file).unwrap();
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
@@ -151,7 +156,7 @@ mod tests {
 
     #[test]
     fn what_is_behind_the_end_is_not_there() {
-        let file = file(Path::new("/dev/shm"));
+        let file = on_tmpfs();
         assert_eq!(read_resident(file.as_fd(), &mut [0; 10], 1 << 20), 0);
         assert_eq!(first_missing_of_mapping(file.as_fd(), (1 << 20) + 1, 10), Some(1 << 20));
     }
