@@ -10,7 +10,6 @@ use std::{
 };
 
 use clap::Args;
-use rand::{SeedableRng, rngs::SmallRng};
 
 use crate::{
     Outcome,

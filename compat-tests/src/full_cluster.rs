@@ -9,7 +9,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use rand::{SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
 
 use crate::{
@@ -17,7 +16,6 @@ use crate::{
     cluster::{Config, Program, Tools},
     faults::needs_loop_mounts,
     logged_errors::LoggedErrors,
-    print_line,
     raw::{
         Batch,
         requests::{Topic, produce},

@@ -16,7 +16,6 @@ mod debug_json;
 mod deviations;
 mod differential;
 mod distant;
-mod failover;
 mod faults;
 mod full_cluster;
 mod guides;
@@ -48,7 +47,7 @@ mod zookeeper;
 
 use std::{
     error::Error,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, ExitCode},
     sync::LazyLock,
     time::Duration,
@@ -168,7 +167,7 @@ enum Task {
     /// Run a cluster of two builds under load, and let each node change between them.
     Mixed(mixed::Options),
     /// How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
-    Failover(failover::Options),
+    Failover(bench::failover::Options),
     /// How long three nodes need to create many partitions, and to lead them again after a kill.
     ManyPartitions {
         /// Thousands of partitions.
@@ -219,10 +218,17 @@ enum Task {
         #[arg(long)]
         all: bool,
     },
+    /// What Milena costs beside Apache Kafka. `cargo xtask bench` builds the broker first.
+    Bench(bench::Options),
+    /// Generates the charts and the results of docs/performance.md.
+    Charts {
+        /// JSON files of `bench`, which replace the run in docs/performance. Without any, it uses that run.
+        files: Vec<PathBuf>,
+    },
     /// The client of `cargo xtask bench` for transactions.
-    Transactions(bench::transactions::Plan),
+    Transactions(bench::load::transactions::Plan),
     /// The client of `cargo xtask bench` for rebalances.
-    Rebalances(bench::rebalances::Plan),
+    Rebalances(bench::load::rebalances::Plan),
     /// Name all scenarios.
     List,
 }
@@ -315,8 +321,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Distant(options) => Ok(distant::run(&options, &tools)),
         Task::Upgrade(options) => Ok(upgrade::run(&options, &tools)),
         Task::Mixed(options) => Ok(mixed::run(&options, &tools)),
-        Task::Failover(options) => failover::run(&options, &tools).map(|()| true),
-        Task::ManyPartitions { thousands } => failover::many::run(thousands, &tools).map(|()| true),
+        Task::Failover(options) => bench::failover::run(&options, &tools).map(|()| true),
+        Task::ManyPartitions { thousands } => bench::failover::many::run(thousands, &tools).map(|()| true),
         Task::Faults { only, seed, rounds, log } => {
             let seed = seed.unwrap_or_else(self::seed);
             check_names(only.as_deref(), faults::names())?;
@@ -330,8 +336,10 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Schemas(options) => schemas::run(&options, &tools),
         Task::Guides { only, .. } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
         Task::Guides { only, all } => Ok(guides::run(&tools, only.as_deref(), all)),
-        Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),
-        Task::Rebalances(plan) => bench::rebalances::run(&plan).map(|()| true),
+        Task::Bench(options) => bench::run(&options),
+        Task::Charts { files } => bench::page::run(&files).map(|()| true),
+        Task::Transactions(plan) => bench::load::transactions::run(&plan).map(|()| true),
+        Task::Rebalances(plan) => bench::load::rebalances::run(&plan).map(|()| true),
         Task::List => {
             for name in scenarios::all().iter().map(|scenario| scenario.name).chain(faults::names()) {
                 print_line(name);

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use rand::{SeedableRng, rngs::SmallRng};
 
 use crate::{
     Outcome,

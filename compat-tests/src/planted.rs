@@ -152,7 +152,7 @@ pub(crate) fn run(tools: &Tools, only: Option<&str>) -> Outcome<bool> {
         counts.add("planted the-test-build-knows-the-variable", &require(knows_the_variable(&planted)?, "its name"));
     }
     run_side_by_side(trials, |trial, ended| {
-        counts.add(&format!("planted {}", trial.name), &judge(ended, trial.expected))
+        counts.add(&format!("planted {}", trial.name), &judge(ended, trial.expected));
     });
     Ok(counts.finish())
 }

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey};
-use rand::{SeedableRng, rngs::SmallRng};
 
 use crate::{
     Outcome,

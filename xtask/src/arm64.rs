@@ -15,9 +15,11 @@ use crate::{
     built::{Built, MESSAGES, PROGRAMS},
     gate::{Entry, Gate},
     release::Binaries,
+    setup::with_broker,
     shell::{Outcome, output_of, workspace},
-    test::{compat_command, job, nothing_may_be_skipped},
-    tools::Tools,
+    side_by_side::job,
+    tally::nothing_may_be_skipped,
+    tools::{Tool, Tools},
 };
 
 /// An emulated machine.
@@ -53,14 +55,14 @@ const NOT_EMULATED: &str = "disk::resident::";
 pub(crate) fn run_task(binaries: &Binaries) -> Outcome<bool> {
     let mut gate = Gate::default();
     gate.section("build");
-    Tools::install()?;
+    Tools::install(&Tool::usual())?;
     let binaries = binaries.build()?;
     run(&mut gate, &Built::build(&PROGRAMS)?.program("compat")?, &binaries)?;
     Ok(gate.finish(nothing_may_be_skipped()))
 }
 
 /// Builds the programs in [`GOLDEN`].
-pub(crate) fn tests_build() -> Outcome<Command> {
+fn tests_build() -> Outcome<Command> {
     let mut build = Arm64.cargo("build", &[])?;
     build.args(GOLDEN_PACKAGES.map(|name| format!("--package=milena-{name}")));
     // This includes a standard library that is compiled here. Without optimisation it is too slow to emulate.
@@ -91,8 +93,8 @@ pub(crate) fn run(gate: &mut Gate, compat: &Path, [amd64, arm64]: &[PathBuf; 2])
         gate.tests_side_by_side(jobs, 2, Entry::Program);
 
         let emulated = machine.script(arm64)?;
-        gate.tests(&mut compat_command(compat, &emulated, machine.scenarios.split(' ')))?;
-        gate.tests(compat_command(compat, amd64, ["mixed", "--other"]).arg(&emulated))?;
+        gate.tests(with_broker(compat, &emulated).args(machine.scenarios.split(' ')))?;
+        gate.tests(with_broker(compat, amd64).args(["mixed", "--other"]).arg(&emulated))?;
     }
     Ok(())
 }

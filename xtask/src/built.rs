@@ -17,14 +17,9 @@ pub(crate) const PROGRAMS: [&str; 5] = ["build", "--workspace", PLANTED_BUGS, "-
 /// All test programs.
 pub(crate) const TESTS: [&str; 4] = ["build", "--workspace", PLANTED_BUGS, "--tests"];
 /// The bugs of docs/planted-bugs.md. None acts unless a test names it, so one build serves all tests.
-pub(crate) const PLANTED_BUGS: &str = "--features=milena/planted-bugs,milena-sim-nodes/planted-bugs";
+const PLANTED_BUGS: &str = "--features=milena/planted-bugs,milena-sim-nodes/planted-bugs";
 /// The compatibility runner. One small example gives third-party crates the features that they have in [`PROGRAMS`].
 pub(crate) const COMPAT: [&str; 5] = ["build", "--workspace", PLANTED_BUGS, "--bin=compat", "--example=clean"];
-
-/// The variable that makes cargo compile the workspace's crates with `.ci/compiler`.
-pub(crate) fn compiler() -> (&'static str, PathBuf) {
-    ("RUSTC_WORKSPACE_WRAPPER", workspace().join(".ci/compiler"))
-}
 
 /// Makes cargo print messages that [`Built::read`] understands, and errors for people.
 pub(crate) const MESSAGES: &str = "--message-format=json-render-diagnostics";
@@ -50,7 +45,8 @@ impl Built {
     /// The command of a build; its standard output is for [`Built::read`].
     pub(crate) fn command(arguments: &[&str]) -> Command {
         let mut command = cargo(arguments.iter().copied().chain([MESSAGES, "--color=never"]));
-        command.envs([compiler()]);
+        // With optimisation, an incremental build is no faster.
+        command.env("RUSTC_WORKSPACE_WRAPPER", workspace().join(".ci/compiler")).env("CARGO_INCREMENTAL", "0");
         command
     }
 
@@ -77,6 +73,11 @@ impl Built {
         self.messages.extend(message.clone());
         self.has_warnings |= line.starts_with("warning: `") && line.contains(" generated ");
         message.is_some()
+    }
+
+    /// Adds what a later build has made.
+    pub(crate) fn add(&mut self, later: Self) {
+        self.messages.extend(later.messages);
     }
 
     /// Whether the compiler or clippy has warned of a crate.

@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: the fuzz targets of `broker/fuzz`, built, seeded and run. Not part of the gates.
+//! `cargo xtask fuzz`: the fuzz targets of `broker/fuzz`, built, seeded and run. The part `search` runs them.
 //!
 //! cargo-fuzz is installed if it is missing. No nightly toolchain is needed and no sanitizer is used: the targets check
 //! what must hold themselves, and the process's memory and the time of an input are bounded. What is found stays in
@@ -7,8 +7,8 @@
 use std::{path::PathBuf, process::Command, time::Instant};
 
 use crate::{
-    shell::{Outcome, cargo, is_installed, run, say, workspace},
-    tally::Tally,
+    shell::{Outcome, cargo, is_installed, print_line, run, say, workspace},
+    tally::print_result,
 };
 
 /// What one process may take, in MB, and one input, in seconds.
@@ -40,7 +40,7 @@ pub(crate) fn run_targets(target: Option<&str>, seconds: u64) -> Outcome<bool> {
     if !is_installed("cargo-fuzz") {
         run(&mut cargo(["install", "cargo-fuzz", "--locked"]))?;
     }
-    let mut tally = Tally::default();
+    let (count, mut failed) = (chosen.len(), 0);
     for (name, features) in chosen {
         run(&mut build(name, features))?;
         let corpus = dir("corpus").join(name);
@@ -50,9 +50,10 @@ pub(crate) fn run_targets(target: Option<&str>, seconds: u64) -> Outcome<bool> {
         let started = Instant::now();
         let found_nothing = run(fuzz(name, seconds, &artifacts).arg(&corpus)).is_ok();
         say(&format!("{name}: {} s, inputs that fail are in {}", started.elapsed().as_secs(), artifacts.display()));
-        tally.check(&format!("fuzz target {name}"), found_nothing);
+        print_line(&format!("test fuzz target {name} ... {}", if found_nothing { "ok" } else { "FAILED" }));
+        failed += usize::from(!found_nothing);
     }
-    Ok(tally.finish(false))
+    Ok(print_result(count - failed, failed))
 }
 
 fn build(name: &str, features: &[&str]) -> Command {

@@ -64,8 +64,15 @@ impl Gate {
             if each == Entry::Program {
                 self.times.entry(&ended.name, ended.took);
             }
-            if let Some(failure) = ended.failure.filter(|_| self.tally.failed() == failed_before) {
-                self.fail(&format!("{}: {failure}", ended.name));
+            match ended.failure {
+                Some(failure) if self.tally.failed() == failed_before => {
+                    self.fail(&format!("{}: {failure}", ended.name));
+                }
+                // A simulator may print no counts.
+                None if !ended.lines.iter().any(|(line, _)| line.starts_with("test result:")) => {
+                    self.count(&ended.name, true);
+                }
+                _ => {}
             }
         });
     }
@@ -101,6 +108,21 @@ impl Gate {
     /// Counts a failure that no program told of.
     pub(crate) fn fail(&mut self, name: &str) {
         self.tally.fail(name);
+    }
+
+    /// Counts a test that cannot run here.
+    pub(crate) fn skip(&mut self, name: &str, reason: &str) {
+        self.tally.skip(name, reason);
+    }
+
+    /// How many tests have passed, have failed, and were skipped.
+    pub(crate) fn counts(&self) -> [u64; 3] {
+        self.tally.counts()
+    }
+
+    /// The time so far, and the CPU time. It ends the section.
+    pub(crate) fn durations(&mut self) -> [Duration; 2] {
+        self.times.totals()
     }
 
     /// Says how long everything took, what failed, and how much passed. True if the run is good.

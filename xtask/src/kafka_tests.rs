@@ -13,9 +13,10 @@ use std::{
 };
 
 use crate::{
+    alone::tested_broker,
     kafka_diff,
-    parts::tested_broker,
     shell::{Outcome, print_line, run, run_reading, say, workspace},
+    tally::print_result,
     tools::Tools,
 };
 use expected::Expected;
@@ -96,7 +97,7 @@ pub(crate) fn run_selected(options: &Options) -> Outcome<bool> {
     for surprise in &surprises {
         print_line(surprise);
     }
-    Ok(surprises.is_empty())
+    Ok(print_result(lines.len().saturating_sub(surprises.len()), surprises.len()))
 }
 
 /// Runs one JVM in `dir`, and returns its lines. Prints each surprise at once.

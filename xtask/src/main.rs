@@ -1,5 +1,6 @@
-//! Everything that is run around the build: the gates, the tools they need, the crash test.
+//! Everything that is run around the build: the gate and the other parts of the tests, their tools, and the release.
 
+mod alone;
 mod architecture;
 mod arm64;
 mod bench;
@@ -9,22 +10,25 @@ mod gate;
 mod kafka_diff;
 mod kafka_tests;
 mod mutants;
-mod nightly;
 mod package;
 mod parts;
 mod pgo;
 mod release;
 mod schema;
+mod setup;
 mod shell;
 mod side_by_side;
 mod tally;
 mod test;
 mod times;
 mod tools;
+mod unit_tests;
 
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
+
+use crate::tools::{Tool, Tools};
 
 /// Tasks of the Milena workspace.
 #[derive(Parser)]
@@ -37,7 +41,12 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Task {
     /// What Milena costs beside Apache Kafka: a table, and JSON in `target/bench`.
-    Bench(bench::Options),
+    #[command(disable_help_flag = true)]
+    Bench {
+        /// `--help` shows them.
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+        options: Vec<String>,
+    },
     /// Generates the charts and the results of docs/performance.md.
     Charts {
         /// JSON files of `bench`, which replace the run in docs/performance. Without any, it uses that run.
@@ -45,17 +54,24 @@ enum Task {
     },
     /// Format, lints, the documentation of the code, and house rules.
     Check,
-    /// The gate: every kind of test, and a sample of the long ones. Installs what they need first.
+    /// The gate, which every commit must pass. Installs what it needs first, and lists what could not run.
     Test {
-        /// Only what needs nothing but a Rust toolchain.
+        /// Only `cargo test`, which needs Rust and a C compiler.
         #[arg(long)]
         fast: bool,
-        /// Also the long runs, the release for both architectures, upgrades, and Kafka's own tests. Takes hours.
+        /// All parts, one after the other. Takes many hours.
         #[arg(long, conflicts_with = "fast")]
         all: bool,
     },
-    /// Installs what the tests need (JDK, Maven, Kafka's jars, kcat, rsyslog, kafka-python, Telegraf, cargo-deny) and does nothing else.
-    Tools,
+    /// Runs parts of the tests, and records their results in `xtask/records`.
+    Part(parts::Options),
+    /// Which parts hold for the present files. Fails unless all do that a release needs.
+    Status,
+    /// Installs tools of the tests, and does nothing else.
+    Tools {
+        /// Without any, all but those of a release, the containers, the emulators, the old Kafkas and franz-go.
+        names: Vec<Tool>,
+    },
     /// Installs the emulators of Google's and Azure's stores, for `compat tiering --store`.
     Emulators,
     /// Builds the Debian package in `target/package`.
@@ -173,7 +189,7 @@ enum Task {
     /// Rolls a cluster under load from the binary of an earlier commit to the present one, and back.
     Upgrade {
         /// The earlier commit. The default is the last release.
-        #[arg(long, default_value = parts::UPGRADES_FROM[0])]
+        #[arg(long, default_value = alone::UPGRADES_FROM[0])]
         from: String,
     },
     /// Moves clusters from Apache Kafka 2.8 to 4.4 to Milena and back; installs these Kafkas first.
@@ -236,42 +252,49 @@ enum Task {
 
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().task {
-        Task::Bench(options) => bench::run(&options),
-        Task::Charts { files } => bench::page::run(&files).map(|()| true),
+        Task::Bench { options } => bench::run(&options),
+        Task::Charts { files } => bench::charts(&files),
         Task::Check => test::check(),
-        Task::Test { fast: true, .. } => Ok(test::test_fast()),
-        Task::Test { all: true, .. } => nightly::run(),
-        Task::Test { .. } => test::test(),
-        Task::Tools => tools::Tools::install().map(|_| true),
-        Task::Package { binary, architecture } => parts::package(binary, architecture),
+        Task::Test { fast: true, .. } => test::test_fast(),
+        Task::Test { all: true, .. } => parts::run_all(),
+        Task::Test { .. } => Ok(parts::run_gate()),
+        Task::Part(options) => parts::run_chosen(&options),
+        Task::Status => parts::status(),
+        Task::Tools { names } if names.is_empty() => {
+            // It says what is missing, as without micromamba.
+            Tools::at_default().install_possible(&Tool::usual());
+            Ok(true)
+        }
+        Task::Tools { names } => Tools::install(&names).map(|_| true),
+        Task::Package { binary, architecture } => alone::package(binary, architecture),
         Task::Release(options) => release::run_task(&options),
         Task::Arm64(binaries) => arm64::run_task(&binaries),
-        Task::Emulators => tools::Tools::install().and_then(|tools| tools.install_emulators()).map(|()| true),
-        Task::Containers { only, from_git: false } => parts::containers(only.as_deref()),
-        Task::Containers { only, from_git: true } => parts::containers_from_git(only.as_deref()),
-        Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),
+        Task::Emulators => Tools::install(&[Tool::Emulators]).map(|_| true),
+        Task::Containers { only, from_git: false } => alone::containers(only.as_deref()),
+        Task::Containers { only, from_git: true } => alone::containers_from_git(only.as_deref()),
+        Task::Schema => schema::run(&shell::workspace(), &Tools::at_default()).map(|()| true),
         Task::KafkaDiff(options) => kafka_diff::run(&options),
-        Task::Record { only, outdated } => parts::record(only.as_deref(), outdated),
+        Task::Record { only, outdated } => alone::record(only.as_deref(), outdated),
         Task::KafkaTests(options) => kafka_tests::run_selected(&options),
-        Task::Faults { only, seed, rounds } => parts::faults(only.as_deref(), seed, rounds),
-        Task::Planted { only } => parts::planted(only.as_deref()),
-        Task::Simulate { seeds, seed, planted } => parts::simulate(seeds, seed, planted.as_deref()),
+        Task::Faults { only, seed, rounds } => alone::faults(only.as_deref(), seed, rounds),
+        Task::Planted { only } => alone::planted(only.as_deref()),
+        Task::Simulate { seeds, seed, planted } => alone::simulate(seeds, seed, planted.as_deref()),
         Task::SimulateNodes { seeds, seed, log, only, without, mirror } => {
-            parts::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref(), mirror)
+            alone::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref(), mirror)
         }
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
-        Task::ClusterFaults { groups, tiered, minutes, seed } => parts::cluster_faults(groups, tiered, minutes, seed),
-        Task::Upgrade { from } => parts::upgrade(&from),
-        Task::Moving { only, planted } => parts::moving(only.as_deref(), planted),
-        Task::Mirroring { only, planted } => parts::mirroring(only.as_deref(), planted),
-        Task::Schemas { lint: true, .. } => {
-            tools::Tools::install().and_then(|it| it.lint_schema_programs()).map(|()| true)
-        }
-        Task::Schemas { only, lint: false } => parts::schemas(only.as_deref()),
+        Task::ClusterFaults { groups, tiered, minutes, seed } => alone::cluster_faults(groups, tiered, minutes, seed),
+        Task::Upgrade { from } => alone::upgrade(&from),
+        Task::Moving { only, planted } => alone::moving(only.as_deref(), planted),
+        Task::Mirroring { only, planted } => alone::mirroring(only.as_deref(), planted),
+        Task::Schemas { lint: true, .. } => Tools::install(&[Tool::Kafka, Tool::SchemaClients, Tool::Linters])
+            .and_then(|it| it.lint_schema_programs())
+            .map(|()| true),
+        Task::Schemas { only, lint: false } => alone::schemas(only.as_deref()),
         Task::Mutants { survivors } => mutants::run_all(survivors),
-        Task::Soak { minutes } => parts::soak(minutes),
-        Task::Distant { seconds } => parts::distant(seconds),
-        Task::Crash { groups, rounds, seed } => parts::crash(groups, rounds, seed),
+        Task::Soak { minutes } => alone::soak(minutes),
+        Task::Distant { seconds } => alone::distant(seconds),
+        Task::Crash { groups, rounds, seed } => alone::crash(groups, rounds, seed),
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,

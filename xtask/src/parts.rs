@@ -1,238 +1,229 @@
-//! The commands that run one part of the tests alone, usually for longer than the gate does.
+//! `cargo xtask part` and `cargo xtask status`: the tests are divided into parts, and each part keeps a record of its last run.
+//!
+//! A part *holds* if its last run passed, skipped nothing, and saw the files that it covers as they are now.
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+mod record;
+mod steps;
+mod table;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::{Args, ValueEnum};
 
 use crate::{
-    architecture::Architecture,
-    built::{Built, PROGRAMS},
-    gate::Gate,
-    package,
-    release::licences,
-    shell::{Outcome, cargo, empty_dir, run, workspace},
-    test::compat_command,
-    tools::Tools,
+    gate::{Entry, Gate},
+    release::Binaries,
+    setup::Setup,
+    shell::{Outcome, print_line, say},
+    tally::nothing_may_be_skipped,
+    tools::Tool,
 };
+use record::{Record, Standing};
+use table::{GATE, PARTS};
 
-/// The commit of the last release, and the oldest one that has clusters.
-pub(crate) const UPGRADES_FROM: [&str; 2] = ["c856783", "79ed68f"];
+/// The seed of every part but the search.
+const FIXED_SEED: u64 = 1;
 
-/// Builds `dist` with this machine's own tools and without a training. Returns the binary's path.
-pub(crate) fn dist_broker() -> Outcome<PathBuf> {
-    run(&mut cargo(["build", "--locked", "--profile=dist", "--package=milena"]))?;
-    Ok(workspace().join("target/dist/milena"))
+/// One row of the table.
+#[derive(Debug)]
+pub(crate) struct Part {
+    name: &'static str,
+    when: When,
+    pub(crate) tools: &'static [Tool],
+    pub(crate) input: Input,
+    /// Folders and files, with spaces between them.
+    covers: &'static str,
+    /// About how long it takes on two cores once its input is built.
+    minutes: u32,
+    steps: &'static [Step],
 }
 
-/// The binary in `MILENA_BIN`, or the test build with its assertions.
-pub(crate) fn tested_broker() -> Outcome<PathBuf> {
-    match env::var_os("MILENA_BIN") {
-        Some(path) => Ok(fs::canonicalize(path)?),
-        None => Built::build(&PROGRAMS)?.program("milena"),
+/// When a part runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum When {
+    /// For every commit.
+    Commit,
+    /// When its folders have changed.
+    Changed,
+    /// Each night, with new seeds. No release waits for it.
+    Nightly,
+    /// For a release: it builds a binary.
+    Build,
+    /// For a release: it tests the binaries.
+    Release,
+}
+
+/// The binary that a part tests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Input {
+    /// None: it builds what it needs.
+    Source,
+    /// The build with assertions and planted bugs, or the binary in `MILENA_BIN`.
+    TestBuild,
+    /// The two binaries of a release.
+    Release,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// Command lines of our programs, which run three at a time. `SEED` stands for the seed.
+    Run(&'static [&'static str]),
+    /// A title, and a function.
+    Call(&'static str, fn(&mut Gate, &mut Setup) -> Outcome),
+}
+
+/// Which parts to run.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// As `cargo xtask status` names them.
+    #[arg(required_unless_present_any = ["changed", "list"])]
+    names: Vec<String>,
+    /// Those that do not hold, except the gate, the search and the parts of a release.
+    #[arg(long, conflicts_with = "names")]
+    changed: bool,
+    /// Runs nothing, and prints the names of these kinds of parts as JSON, for a workflow.
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["names", "changed"])]
+    list: Vec<When>,
+    /// Repeats the search with the seed of an earlier run.
+    #[arg(long)]
+    seed: Option<u64>,
+    #[command(flatten)]
+    binaries: Binaries,
+}
+
+/// Runs the chosen parts. True if all pass.
+pub(crate) fn run_chosen(options: &Options) -> Outcome<bool> {
+    if !options.list.is_empty() {
+        let listed = PARTS.iter().filter(|part| options.list.contains(&part.when));
+        print_line(&serde_json::to_string(&listed.map(|part| part.name).collect::<Vec<_>>())?);
+        return Ok(true);
     }
-}
 
-/// Records what Apache Kafka answers to the scenarios, or to some of them.
-pub(crate) fn record(only: Option<&str>, outdated: bool) -> Outcome<bool> {
-    let mut arguments = vec!["record"];
-    arguments.extend(option("--only", only).chain(outdated.then_some("--outdated")));
-    compat_alone(&arguments)
-}
-
-/// Builds the Debian package. With an architecture it is that of a release, which needs more tools.
-pub(crate) fn package(binary: Option<PathBuf>, architecture: Option<Architecture>) -> Outcome<bool> {
-    let Some(architecture) = architecture else {
-        return own_package(&binary.map_or_else(dist_broker, Ok)?).map(|_| true);
-    };
-    Tools::at_default().install_for_release()?;
-    let binary = architecture.broker("dist", binary.as_deref())?;
-    let dir = empty_dir(workspace().join("target/package"))?;
-    package::build(&binary, Some(&licences::collect(&dir)?), &dir).map(|_| true)
-}
-
-fn own_package(binary: &Path) -> Outcome<PathBuf> {
-    if !Architecture::of(binary)?.is_native() {
-        return Err(format!("{} is not for this machine: add --architecture", binary.display()).into());
-    }
-    package::build(binary, None, &empty_dir(workspace().join("target/package"))?)
-}
-
-/// The tests of the image and of the package, or some of them.
-pub(crate) fn containers(only: Option<&str>) -> Outcome<bool> {
-    containers_alone(&dist_broker()?, only)
-}
-
-/// The same with the binary of `cargo install --git`.
-pub(crate) fn containers_from_git(only: Option<&str>) -> Outcome<bool> {
-    let (repository, root) = (format!("file://{}", workspace().display()), workspace().join("target/installed"));
-    let mut install = cargo(["install", "--locked", "--git", &repository, "milena", "--root"]);
-    // Not in our target directory: cargo would take any earlier build there for that of this commit.
-    run(install.arg(&root).env_remove("CARGO_TARGET_DIR"))?;
-    containers_alone(&root.join("bin/milena"), only)
-}
-
-fn containers_alone(binary: &Path, only: Option<&str>) -> Outcome<bool> {
-    Tools::install()?;
-    let mut gate = Gate::default();
-    gate.section("the image and the package");
-    gate.tests(container_tests(binary, None)?.args(option("--only", only)))?;
-    Ok(gate.finish(true))
-}
-
-/// Returns the command that tests the image and the package, and the files of a release if there are any. Without them, it
-/// builds the package first.
-pub(crate) fn container_tests(binary: &Path, artifacts: Option<&Path>) -> Outcome<Command> {
-    Tools::at_default().install_for_containers()?;
-    let built = Built::build(&["build", "--package=milena-container-tests", "--features=testcontainers"])?;
-    let mut command = compat_command(&built.program("containers")?, binary, []);
-    let package = match artifacts {
-        Some(artifacts) => {
-            command.arg("--release").arg(artifacts);
-            artifacts.join(package::file_name(Architecture::of(binary)?))
+    let mut chosen = options.names.iter().map(|name| named(name)).collect::<Outcome<Vec<_>>>()?;
+    for part in PARTS.iter().filter(|part| options.changed && part.when == When::Changed) {
+        if Standing::of(part)?.1 != Standing::Holds {
+            chosen.push(part);
         }
-        None => own_package(binary)?,
-    };
-    command.arg("--package").arg(package);
-    Ok(command)
+    }
+    run_and_record(&chosen, options.seed, &options.binaries)
 }
 
-/// Any number of rounds of a crash test.
-pub(crate) fn crash(groups: bool, rounds: u32, seed: Option<u64>) -> Outcome<bool> {
-    let (rounds, seed) = (rounds.to_string(), seed.map(|seed| seed.to_string()));
-    let mut arguments = vec![if groups { "crash-groups" } else { "crash" }, "--rounds", &rounds];
-    arguments.extend(option("--seed", seed.as_deref()));
-    compat_alone(&arguments)
+/// `cargo xtask test --all`
+pub(crate) fn run_all() -> Outcome<bool> {
+    run_and_record(&PARTS.iter().collect::<Vec<_>>(), None, &Binaries::default())
 }
 
-/// Three nodes whose processes and connections break.
-pub(crate) fn cluster_faults(groups: bool, tiered: bool, minutes: Option<u64>, seed: Option<u64>) -> Outcome<bool> {
-    let (minutes, seed) = (minutes.map(|minutes| minutes.to_string()), seed.map(|seed| seed.to_string()));
-    let mut arguments = vec!["cluster-faults"];
-    arguments.extend(groups.then_some("--groups").into_iter().chain(tiered.then_some("--tiered")));
-    arguments.extend(option("--minutes", minutes.as_deref()).chain(option("--seed", seed.as_deref())));
-    compat_alone(&arguments)
+/// `cargo xtask test`, which changes no file.
+pub(crate) fn run_gate() -> bool {
+    GATE.run(FIXED_SEED, &Binaries::default()).finish(nothing_may_be_skipped())
 }
 
-/// Rolls a cluster from an earlier commit to the present one.
-pub(crate) fn upgrade(commit: &str) -> Outcome<bool> {
-    compat_alone(&["upgrade", "--from", &earlier_broker(commit)?.to_string_lossy()])
+/// Prints each part with its last run. True if all that a release needs hold.
+pub(crate) fn status() -> Outcome<bool> {
+    print_line(&format!("{:<13}{:<9}{:<9}{:<15}last run", "part", "runs", "minutes", "now"));
+    let mut all_hold = true;
+    for part in PARTS {
+        let (record, standing) = Standing::of(part)?;
+        let (when, last) = (format!("{:?}", part.when).to_lowercase(), record.as_ref().map(Record::summary));
+        let line =
+            format!("{:<13}{when:<9}{:<9}{:<15}{}", part.name, part.minutes, standing.word(), last.unwrap_or_default());
+        print_line(line.trim_end());
+        all_hold &= standing == Standing::Holds || part.when == When::Nightly;
+    }
+    Ok(all_hold)
 }
 
-/// Builds the binary of an earlier commit without optimisation, and returns its path.
-pub(crate) fn earlier_broker(commit: &str) -> Outcome<PathBuf> {
-    let (mut build, binary) = earlier_build(commit)?;
-    run(&mut build).map(|()| binary)
+fn named(name: &str) -> Outcome<&'static Part> {
+    let names = || PARTS.iter().map(|part| part.name).collect::<Vec<_>>().join(", ");
+    PARTS
+        .iter()
+        .find(|part| part.name == name)
+        .ok_or_else(|| format!("no part is named {name}; there are {}", names()).into())
 }
 
-/// Unpacks an earlier commit. Returns the command that builds its binary, and the path of that.
-pub(crate) fn earlier_build(commit: &str) -> Outcome<(Command, PathBuf)> {
-    let dir = workspace().join("target/earlier").join(commit);
-    let archive = dir.with_extension("tar");
-    fs::create_dir_all(&dir)?;
-    run(Command::new("git").current_dir(workspace()).args(["archive", "--output"]).arg(&archive).arg(commit))?;
-    run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&dir))?;
+/// A part that fails does not stop the others.
+fn run_and_record(parts: &[&Part], seed: Option<u64>, binaries: &Binaries) -> Outcome<bool> {
+    let mut all_pass = true;
+    for part in parts {
+        let new_seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+        let seed = if part.when == When::Nightly { seed.unwrap_or(new_seed) } else { FIXED_SEED };
+        say(&format!("part {}, with the seed {seed}", part.name));
 
-    let mut build = cargo(["build", "--locked", "--package=milena", "--manifest-path"]);
-    // Not in our target directory: cargo would take a build there for that of this commit.
-    build.arg(dir.join("Cargo.toml")).arg("--target-dir").arg(dir.join("target"));
-    let slow_to_optimise = ["kafka-protocol", "milena-protocol", "tokio"];
-    build.args(slow_to_optimise.map(|package| format!("--config=profile.dev.package.{package}.opt-level=0")));
-    Ok((build, dir.join("target/debug/milena")))
+        let record = Record::begin(part, seed, binaries)?;
+        let mut gate = part.run(seed, binaries);
+        record.end(part, &mut gate)?;
+        all_pass &= gate.finish(nothing_may_be_skipped());
+    }
+    if parts.len() != 1 {
+        status()?;
+    }
+    Ok(all_pass)
 }
 
-/// All moves from real Apache Kafkas and back, or some of them.
-pub(crate) fn moving(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
-    Tools::install()?.install_older_kafkas()?;
-    let mut arguments = vec!["moving", if is_planted { "--planted" } else { "--all" }];
-    arguments.extend(option("--only", only));
-    compat_alone(&arguments)
+impl Part {
+    /// Every error becomes a failed test.
+    fn run(&self, seed: u64, binaries: &Binaries) -> Gate {
+        let mut gate = Gate::default();
+        let mut setup = match Setup::prepare(&mut gate, self, seed, binaries) {
+            Ok(setup) => setup,
+            Err(error) => {
+                gate.fail(&error.to_string());
+                return gate;
+            }
+        };
+        // Only the gate knows which of its steps needs which tool.
+        if let Some(reason) = setup.missing.among(self.tools).filter(|_| self.when != When::Commit) {
+            gate.skip(self.name, &reason);
+            return gate;
+        }
+
+        for step in self.steps {
+            if let Err(error) = step.run(&mut gate, &mut setup) {
+                gate.fail(&error.to_string());
+            }
+        }
+        gate
+    }
 }
 
-/// All cases of mirrors, or some of them.
-pub(crate) fn mirroring(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
-    let tools = Tools::install()?;
-    tools.install_older_kafkas()?;
-    tools.install_franz_go()?;
-    let mut arguments = vec!["mirroring", if is_planted { "--planted" } else { "--all" }];
-    arguments.extend(option("--only", only));
-    compat_alone(&arguments)
+impl Step {
+    fn run(&self, gate: &mut Gate, setup: &mut Setup) -> Outcome {
+        gate.section(&self.title());
+        match self {
+            Self::Run([line]) => gate.tests(&mut setup.command(line)?),
+            Self::Run(lines) => {
+                let jobs = lines.iter().map(|line| setup.job(line)).collect::<Outcome<_>>()?;
+                gate.tests_side_by_side(jobs, 3, Entry::Test);
+                Ok(())
+            }
+            Self::Call(_, function) => function(gate, setup),
+        }
+    }
+
+    fn title(&self) -> String {
+        match self {
+            Self::Run(lines) => lines.join(", "),
+            Self::Call(title, _) => (*title).to_owned(),
+        }
+    }
 }
 
-/// All cases of the schema registry, or some of them.
-pub(crate) fn schemas(only: Option<&str>) -> Outcome<bool> {
-    Tools::install()?.install_franz_go()?;
-    let mut arguments = vec!["schemas", "--all"];
-    arguments.extend(option("--only", only));
-    compat_alone(&arguments)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shell::workspace;
 
-/// Three nodes with slow networks and disks.
-pub(crate) fn distant(seconds: u64) -> Outcome<bool> {
-    compat_alone(&["distant", "--seconds", &seconds.to_string()])
-}
+    /// A renamed folder would otherwise leave its part unnoticed.
+    #[test]
+    fn every_covered_path_exists() {
+        let paths = PARTS.iter().flat_map(|part| part.covers.split(' ')).chain(table::COVERED_BY_ALL.split(' '));
+        assert_eq!(paths.filter(|path| !workspace().join(path).exists()).collect::<Vec<_>>(), [""; 0]);
+    }
 
-/// Three nodes under waves that come and expire.
-pub(crate) fn soak(minutes: u64) -> Outcome<bool> {
-    compat_alone(&["soak", "--minutes", &minutes.to_string()])
-}
-
-/// Disk trouble, or some of it.
-pub(crate) fn faults(only: Option<&str>, seed: Option<u64>, rounds: u32) -> Outcome<bool> {
-    let (rounds, seed) = (rounds.to_string(), seed.map(|seed| seed.to_string()));
-    let mut arguments = vec!["faults", "--rounds", &rounds];
-    arguments.extend(option("--only", only).chain(option("--seed", seed.as_deref())));
-    compat_alone(&arguments)
-}
-
-/// Whether the suite notices the planted bugs, or some of them.
-pub(crate) fn planted(only: Option<&str>) -> Outcome<bool> {
-    let mut arguments = vec!["planted"];
-    arguments.extend(option("--only", only));
-    compat_alone(&arguments)
-}
-
-/// Simulates the replication of a partition.
-pub(crate) fn simulate(seeds: u64, seed: u64, planted: Option<&str>) -> Outcome<bool> {
-    Ok(run(simulator("simulate", seeds, seed)?.args(option("--planted", planted))).is_ok())
-}
-
-/// Simulates whole nodes.
-pub(crate) fn simulate_nodes(
-    seeds: u64,
-    seed: u64,
-    is_logged: bool,
-    only: Option<&str>,
-    without: Option<&str>,
-    has_mirror: bool,
-) -> Outcome<bool> {
-    let mut command = simulator("simulate-nodes", seeds, seed)?;
-    command.args(option("--only", only)).args(option("--without", without)).args(has_mirror.then_some("--mirror"));
-    command.args(is_logged.then_some(["--one", "--log"]).into_iter().flatten());
-    Ok(run(&mut command).is_ok())
-}
-
-/// Builds a simulator with optimisation and assertions, and returns its command.
-fn simulator(program: &str, seeds: u64, seed: u64) -> Outcome<Command> {
-    let both = ["--package=milena-sim", "--package=milena-sim-nodes"];
-    run(cargo(["build", "--profile=checked", "--bin", program]).args(both))?;
-    let mut command = Command::new(workspace().join("target/checked").join(program));
-    command.args(["--seeds", &seeds.to_string(), "--seed", &seed.to_string()]).current_dir(workspace());
-    Ok(command)
-}
-
-/// Builds what one command of the compatibility runner needs, and runs it.
-fn compat_alone(arguments: &[&str]) -> Outcome<bool> {
-    let mut gate = Gate::default();
-    gate.section("build");
-    let compat = Built::build(&PROGRAMS)?.program("compat")?;
-    let mut command = compat_command(&compat, &tested_broker()?, arguments.iter().copied());
-    gate.section(&arguments.join(" "));
-    gate.tests(&mut command)?;
-    Ok(gate.finish(false))
-}
-
-fn option<'a>(name: &'a str, value: Option<&'a str>) -> impl Iterator<Item = &'a str> {
-    value.map(|value| [name, value]).into_iter().flatten()
+    #[test]
+    fn the_manual_has_a_row_for_each_part() {
+        let page = include_str!("../../docs/testing.md");
+        let names = PARTS.iter().map(|part| part.name);
+        assert_eq!(names.filter(|name| !page.contains(&format!("\n| `{name}` |"))).collect::<Vec<_>>(), [""; 0]);
+    }
 }

@@ -2,11 +2,11 @@
 //!
 //! `docs/decisions/0014-build-profiles.md` has the gain and the cost.
 
-use std::{env, fs, path::PathBuf, process::Command, time::UNIX_EPOCH};
+use std::{fs, path::PathBuf, process::Command, time::UNIX_EPOCH};
 
 use crate::{
     architecture::Architecture,
-    shell::{Outcome, empty_dir, run, workspace},
+    shell::{Outcome, empty_dir, run, workspace, xtask},
     tools::Tools,
 };
 
@@ -26,7 +26,7 @@ pub(crate) fn build(architecture: Architecture) -> Outcome {
 }
 
 /// The command that builds the broker with counters.
-pub(crate) fn instrumented_build(architecture: Architecture) -> Outcome<Command> {
+fn instrumented_build(architecture: Architecture) -> Outcome<Command> {
     let mut build = architecture.broker_build("dist", &["-Cprofile-generate", MAPPED_COUNTERS, COUNTERS_ONLY])?;
     // This skips minutes of link-time optimisation. The libraries already have their counters.
     // It also leaves `main.rs` unoptimised, so the second build ignores that file's counts with a warning.
@@ -45,8 +45,7 @@ fn train(architecture: Architecture) -> Outcome<PathBuf> {
 
     let mut profdata = Command::new(Tools::at_default().install_for_training()?);
     let (raw, unfinished) = (empty_dir(dir)?.join("raw"), counts.with_extension("tmp"));
-    let mut bench = Command::new(env::current_exe()?);
-    bench.args(["bench", "--milena-only", "--rounds=1", "--only", WORKLOADS]);
+    let mut bench = xtask(&["bench", "--milena-only", "--rounds=1", "--only", WORKLOADS]);
     run(bench.env("MILENA_BIN", broker).env("LLVM_PROFILE_FILE", raw.join("%p%c.profraw")))?;
 
     // `--sparse` leaves out the functions that never ran, such as those of compaction. LLVM would optimise them for size.

@@ -15,12 +15,12 @@ use std::{
 use clap::Args;
 
 use crate::{
+    alone::{FOR_CONTAINERS, container_tests},
     architecture::Architecture,
     gate::Gate,
     package,
-    parts::container_tests,
     shell::{Outcome, empty_dir, output_of, run, say, workspace},
-    tools::Tools,
+    tools::{Tool, Tools},
 };
 
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -43,11 +43,11 @@ pub(crate) struct Options {
 }
 
 /// Where the two binaries come from.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct Binaries {
-    /// The profile of the builds.
-    #[arg(long, default_value = "dist")]
-    profile: String,
+    /// The profile of the builds, instead of `dist`.
+    #[arg(long)]
+    profile: Option<String>,
     /// Takes this binary for amd64 instead of building one.
     #[arg(long, value_name = "BINARY")]
     amd64: Option<PathBuf>,
@@ -57,11 +57,23 @@ pub(crate) struct Binaries {
 }
 
 impl Binaries {
+    /// Whether they are those that the parts `build-amd64` and `build-arm64` make.
+    pub(crate) fn are_usual(&self) -> bool {
+        let is_built = |(ready, architecture): (&Option<PathBuf>, Architecture)| {
+            ready
+                .as_ref()
+                .is_none_or(|path| path.canonicalize().ok() == architecture.broker_path("dist").canonicalize().ok())
+        };
+        self.profile.as_deref().is_none_or(|profile| profile == "dist")
+            && [&self.amd64, &self.arm64].into_iter().zip(Architecture::ALL).all(is_built)
+    }
+
     /// Installs the tools of a release. Returns the binaries for amd64 and arm64.
     pub(crate) fn build(&self) -> Outcome<[PathBuf; 2]> {
         Tools::at_default().install_for_release()?;
-        let amd64 = Architecture::Amd64.broker(&self.profile, self.amd64.as_deref())?;
-        Ok([amd64, Architecture::Arm64.broker(&self.profile, self.arm64.as_deref())?])
+        let profile = self.profile.as_deref().unwrap_or("dist");
+        let amd64 = Architecture::Amd64.broker(profile, self.amd64.as_deref())?;
+        Ok([amd64, Architecture::Arm64.broker(profile, self.arm64.as_deref())?])
     }
 }
 
@@ -72,7 +84,7 @@ pub(crate) fn run_task(options: &Options) -> Outcome<bool> {
         return Ok(true);
     }
 
-    Tools::install()?;
+    Tools::install(&[FOR_CONTAINERS, &[Tool::Actionlint]].concat())?;
     let mut gate = Gate::default();
     gate.section("the files of the release");
     check_workflows(&mut gate);

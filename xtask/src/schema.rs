@@ -86,7 +86,7 @@ mod tests {
     use crate::shell::workspace;
 
     #[test]
-    #[ignore = "reads Kafka's jars: part of the full run"]
+    #[ignore = "needs kafka and kafka3"]
     fn the_committed_table_is_what_the_jars_say() {
         let committed = fs::read_to_string(workspace().join(TABLE)).unwrap();
         let made = table(Tools::at_default().dir(), KAFKA_VERSION).unwrap();

@@ -49,6 +49,13 @@ pub(crate) fn cargo_at<'a>(program: &Path, arguments: impl IntoIterator<Item = &
     command
 }
 
+/// This program once more. A build may have replaced its file meanwhile.
+pub(crate) fn xtask(arguments: &[&str]) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.args(arguments);
+    command
+}
+
 /// Creates a folder, after removing the one of an earlier run.
 pub(crate) fn empty_dir(dir: PathBuf) -> Outcome<PathBuf> {
     if dir.exists() {

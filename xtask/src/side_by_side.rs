@@ -13,8 +13,8 @@ use std::{
 };
 
 use crate::{
-    bench::cpu_with_children,
     shell::{Outcome, say, workspace},
+    times::cpu_with_children,
 };
 
 /// After so long without a program that ended, a line says which ones are running.
@@ -24,6 +24,10 @@ const QUIET_FOR: Duration = Duration::from_mins(1);
 pub(crate) struct Job {
     pub(crate) name: String,
     pub(crate) command: Command,
+}
+
+pub(crate) fn job(name: &str, command: Command) -> Job {
+    Job { name: name.to_owned(), command }
 }
 
 /// A program that has ended.
@@ -79,11 +83,7 @@ impl Background {
     /// For jobs that only compute: they take the CPU time that other programs leave.
     pub(crate) fn start(jobs: Vec<Job>) -> Self {
         let lowered = |Job { name, command }| Job { name, command: with_lowest_priority(&command) };
-        Self::with_usual_priority(jobs.into_iter().map(lowered).collect())
-    }
-
-    /// For jobs that have timeouts.
-    pub(crate) fn with_usual_priority(jobs: Vec<Job>) -> Self {
+        let jobs: Vec<Job> = jobs.into_iter().map(lowered).collect();
         let (sender, events) = mpsc::channel();
         thread::spawn(move || {
             for job in jobs {

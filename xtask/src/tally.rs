@@ -9,6 +9,8 @@ pub(crate) struct Tally {
     failed: u64,
     skipped: u64,
     failures: Vec<String>,
+    /// The skipped tests, each with its reason.
+    skips: Vec<String>,
     /// How many more indented lines may explain the last failure.
     reason_lines_left: usize,
     /// How many more lines belong to the output that libtest has kept of a failed test.
@@ -31,6 +33,8 @@ impl Tally {
         } else if line.starts_with("test ") && line.trim_end().ends_with("FAILED") {
             self.failures.push(line.trim_end().to_owned());
             self.reason_lines_left = REASON_LINES_MAX;
+        } else if let Some((name, reason)) = line.strip_prefix("test ").and_then(|it| it.split_once(" ... ignored, ")) {
+            self.skips.push(format!("{name}: {reason}"));
         } else if line.starts_with(' ') && reason_lines_left > 0 {
             self.failures.push(line.trim_end().to_owned());
             self.reason_lines_left = reason_lines_left - 1;
@@ -58,18 +62,31 @@ impl Tally {
         self.failures.push(name.to_owned());
     }
 
+    /// Counts a test that no program was started for.
+    pub(crate) fn skip(&mut self, name: &str, reason: &str) {
+        self.skipped += 1;
+        self.skips.push(format!("{name}: {reason}"));
+    }
+
+    /// How many tests have passed, have failed, and were skipped.
+    pub(crate) fn counts(&self) -> [u64; 3] {
+        [self.passed, self.failed, self.skipped]
+    }
+
     /// How many tests failed so far.
     pub(crate) fn failed(&self) -> u64 {
         self.failed
     }
 
-    /// Prints what failed, then the one line that ends a run. True if the run is good: nothing failed and,
+    /// Prints what was skipped and what failed, then the one line that ends a run. True if the run is good: nothing failed and,
     /// where nothing may be skipped, nothing was.
     pub(crate) fn finish(self, nothing_may_be_skipped: bool) -> bool {
-        if !self.failures.is_empty() {
-            say("failures");
-            for failure in &self.failures {
-                print_line(&format!("    {failure}"));
+        for (title, lines) in [("not run", &self.skips), ("failures", &self.failures)] {
+            if !lines.is_empty() {
+                say(title);
+            }
+            for line in lines {
+                print_line(&format!("    {line}"));
             }
         }
         let skipped_wrongly = nothing_may_be_skipped && self.skipped > 0;
@@ -79,6 +96,20 @@ impl Tally {
         print_line(&format!("{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped));
         self.failed == 0 && !skipped_wrongly
     }
+}
+
+pub(crate) fn nothing_may_be_skipped() -> bool {
+    std::env::var("CI").is_ok_and(|value| value == "true")
+}
+
+/// Prints the last line of a suite of this program, as libtest does.
+pub(crate) fn print_result(passed: usize, failed: usize) -> bool {
+    let is_good = failed == 0 && passed > 0;
+    print_line(&format!(
+        "test result: {}. {passed} passed; {failed} failed; 0 ignored",
+        if is_good { "ok" } else { "FAILED" }
+    ));
+    is_good
 }
 
 fn number_before(summary: &str, word: &str) -> u64 {
@@ -124,6 +155,10 @@ mod tests {
     fn a_skipped_test_is_a_failure_where_nothing_may_be_skipped() {
         let mut tally = Tally::default();
         tally.read("test result: ok. 4 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.01s");
+        tally.read("test faults power-cut ... ignored, needs loop mounts");
+        tally.skip("compat run", "needs kcat");
+        assert_eq!(tally.skips, ["faults power-cut: needs loop mounts", "compat run: needs kcat"]);
+        assert_eq!(tally.counts(), [4, 0, 2]);
         assert!(!tally.finish(true));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::{bench::cpu_of_ended_children, shell::print_line};
+use crate::shell::print_line;
 
 /// How many entries the report names.
 const SLOWEST: usize = 10;
@@ -51,11 +51,15 @@ impl Times {
         self.entries.push((name.to_owned(), took));
     }
 
+    /// Ends the last section. Returns the time of all sections, and their CPU time.
+    pub(crate) fn totals(&mut self) -> [Duration; 2] {
+        self.end();
+        [self.sections.iter().map(|section| section.took).sum(), self.sections.iter().map(|section| section.cpu).sum()]
+    }
+
     /// Ends the last section; the lines that say what took how long.
     pub(crate) fn report(&mut self) -> Vec<String> {
-        self.end();
-        let total: Duration = self.sections.iter().map(|section| section.took).sum();
-        let cpu: Duration = self.sections.iter().map(|section| section.cpu).sum();
+        let [total, cpu] = self.totals();
         let mut lines = vec![format!("{} in all, {} of CPU time", human(total), human(cpu))];
         lines.extend(
             self.sections
@@ -105,7 +109,15 @@ pub(crate) fn human(duration: Duration) -> String {
 
 fn cpu() -> Duration {
     // Without /proc the column shows zeros.
-    cpu_of_ended_children().unwrap_or_default()
+    cpu_with_children(std::process::id()).unwrap_or_default()
+}
+
+/// User and system time of a process and of the children that it has waited for.
+pub(crate) fn cpu_with_children(pid: u32) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // They are the fields 14 to 17, in ticks of 10 ms. The name of the program, field 2, may contain anything.
+    let fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(4);
+    Some(Duration::from_millis(10 * fields.map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?))
 }
 
 #[cfg(test)]

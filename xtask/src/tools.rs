@@ -1,6 +1,5 @@
-//! What the full test run needs beside a Rust toolchain, and how it comes onto a fresh Debian machine: Debian
-//! packages by `apt-get`, Kafka and its Java clients by Maven, kafka-python by pip, kafkajs by npm, Telegraf by Go, SeaweedFS by
-//! micromamba. All of it is kept in `target/tools`, so that a second run installs nothing. A download that fails is tried again.
+//! What the tests need beside a Rust toolchain, and how it comes onto a fresh Debian machine: by `apt-get`, Maven, pip, npm, Go and
+//! micromamba. All but Debian's packages are kept in `target/tools`, so a second run installs nothing. A failed download is tried again.
 //!
 //! The machine's own package clients decide where things come from: no address is written here.
 
@@ -13,6 +12,7 @@ mod prometheus;
 mod release;
 mod schema_clients;
 mod seaweedfs;
+mod tool;
 
 use std::{
     env,
@@ -21,9 +21,11 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
+    sync::LazyLock,
 };
 
 use crate::shell::{Outcome, is_installed, output_of, run, say, workspace};
+pub(crate) use tool::{Missing, Tool};
 
 /// The release of Apache Kafka that is the reference.
 pub(crate) const KAFKA_VERSION: &str = "4.4.0";
@@ -35,7 +37,7 @@ const OLDER_KAFKAS_4: [&str; 2] = ["4.0.1", "4.3.1"];
 /// The newest file connectors that the tests could get from Maven. `compat-tests/java/AppInfoParser.java` lets them run in Kafka 4.4.
 const FILE_CONNECTORS_VERSION: &str = "4.3.1";
 /// The newest MirrorMaker 2 that the benchmark could get from Maven.
-pub(crate) const MIRROR_MAKER_VERSION: &str = "4.3.1";
+const MIRROR_MAKER_VERSION: &str = "4.3.1";
 /// What kafka-streams keeps its state in: the version that its release names.
 const ROCKSDB_VERSION: &str = "10.1.3";
 /// The Java clients that must work.
@@ -74,36 +76,11 @@ const PYTHON: &str = "python3";
 const DOWNLOAD_ATTEMPTS: u32 = 3;
 
 /// A Debian package, and the program or file by which its presence is known.
+#[derive(Clone, Copy)]
 struct DebianPackage {
     names: &'static [&'static str],
     present: fn() -> bool,
 }
-
-const DEBIAN_PACKAGES: &[DebianPackage] = &[
-    DebianPackage { names: &["default-jdk-headless"], present: || is_installed("javac") },
-    DebianPackage { names: &["maven"], present: || is_installed("mvn") },
-    DebianPackage { names: &["kcat"], present: || is_installed("kcat") },
-    DebianPackage { names: &["libsasl2-modules-gssapi-mit"], present: || has_file("/usr/lib", "sasl2/libgssapiv2.so") },
-    DebianPackage { names: &["chromium"], present: || is_installed("chromium") },
-    DebianPackage { names: &["rsyslog"], present: || is_installed("rsyslogd") },
-    DebianPackage { names: &["rsyslog-kafka"], present: || has_file("/usr/lib", "rsyslog/omkafka.so") },
-    DebianPackage { names: &["curl"], present: || is_installed("curl") },
-    DebianPackage { names: &["shellcheck"], present: || is_installed("shellcheck") },
-    DebianPackage { names: &["strace"], present: || is_installed("strace") },
-    DebianPackage { names: &["e2fsprogs"], present: || is_installed("mkfs.ext4") },
-    DebianPackage { names: &["mount"], present: || is_installed("mount") && is_installed("umount") },
-    DebianPackage { names: &["perl-base"], present: || is_installed("perl") },
-    DebianPackage { names: &["npm"], present: || is_installed("npm") },
-    DebianPackage { names: &["openssl"], present: || is_installed("openssl") },
-    DebianPackage { names: &["golang-go"], present: || is_installed("go") },
-    DebianPackage { names: &["python3", "python3-venv"], present: || runs(PYTHON, &["-c", "import ensurepip, venv"]) },
-    DebianPackage { names: &["python3-gssapi"], present: || has_file("/usr/lib", "dist-packages/gssapi") },
-    DebianPackage { names: &["iproute2"], present: || is_installed("ip") },
-    // librdkafka's build (the rdkafka crate) and the C parts of the compression crates.
-    DebianPackage { names: &["build-essential"], present: || is_installed("g++") && is_installed("make") },
-    DebianPackage { names: &["pkg-config"], present: || is_installed("pkg-config") },
-    DebianPackage { names: &["zlib1g-dev"], present: || Path::new("/usr/include/zlib.h").exists() },
-];
 
 /// The directory with everything that is not a Debian package.
 pub(crate) struct Tools {
@@ -121,39 +98,13 @@ impl Tools {
         &self.dir
     }
 
-    /// Installs what is missing and says each thing it does.
-    pub(crate) fn install() -> Outcome<Self> {
-        let tools = Self::at_default();
-        fs::create_dir_all(&tools.dir)?;
-        install_debian_packages()?;
-        tools.install_kafka(KAFKA_VERSION)?;
-        tools.install_kafka_before_4(KAFKA_3_VERSION)?;
-        tools.install_apps()?;
-        tools.install_kafka_tests()?;
-        for version in JAVA_CLIENTS {
-            let artifacts = [("org.apache.kafka", "kafka-clients", version), ("org.slf4j", "slf4j-nop", SLF4J_VERSION)];
-            tools.install_jars(&format!("kafka-clients-{version}"), &artifacts)?;
-        }
-        for version in KAFKA_PYTHON_VERSIONS {
-            let name = format!("kafka-python-{version}");
-            tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
-        }
-        tools.install_python(&CONFLUENT_KAFKA.replace("==", "-"), CONFLUENT_KAFKA, &[])?;
-        tools.install_schema_tools()?;
-        tools.install_python(&MSK_SIGNER.replace("==", "-"), MSK_SIGNER, &MSK_SIGNER_LIBRARIES)?;
-        tools.install_npm("kafkajs", KAFKAJS_VERSION)?;
-        tools.install_npm("typescript", TYPESCRIPT_VERSION)?;
-        tools.install_telegraf()?;
-        tools.install_cargo_deny()?;
-        tools.install_prometheus()?;
-        tools.install_kdc()?;
-        tools.install_kubernetes()?;
-        tools.install_seaweedfs()?;
-        Ok(tools)
+    fn install_java_client(&self, version: &str) -> Outcome {
+        let artifacts = [("org.apache.kafka", "kafka-clients", version), ("org.slf4j", "slf4j-nop", SLF4J_VERSION)];
+        self.install_jars(&format!("kafka-clients-{version}"), &artifacts)
     }
 
     /// Installs the Kafkas that only `cargo xtask moving` and `mirroring` need.
-    pub(crate) fn install_older_kafkas(&self) -> Outcome {
+    fn install_older_kafkas(&self) -> Outcome {
         for version in OLDER_KAFKAS_4 {
             self.install_kafka(version)?;
         }
@@ -197,16 +148,14 @@ impl Tools {
         )
     }
 
-    /// MirrorMaker 2, which only the benchmark needs. Returns the directory of the jars.
-    pub(crate) fn install_mirror_maker(&self) -> Outcome<PathBuf> {
+    /// MirrorMaker 2, which only the benchmark needs.
+    fn install_mirror_maker(&self) -> Outcome {
         let artifacts = [
             ("org.apache.kafka", "connect-mirror", MIRROR_MAKER_VERSION),
             ("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION),
             ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
         ];
-        let name = format!("mirror-maker-{MIRROR_MAKER_VERSION}");
-        self.install_jars(&name, &artifacts)?;
-        Ok(self.dir.join(name).join("libs"))
+        self.install_jars(&format!("mirror-maker-{MIRROR_MAKER_VERSION}"), &artifacts)
     }
 
     /// Kafka's test jars and all that they need. Returns their directory.
@@ -297,7 +246,7 @@ impl Tools {
     }
 
     /// Builds `compat-tests/go`, which the gate does not need. Go's cache makes a second build short.
-    pub(crate) fn install_franz_go(&self) -> Outcome {
+    fn install_franz_go(&self) -> Outcome {
         let mut install = self.go_install(&self.dir.join("franz-go"))?;
         download(install.arg("./...").current_dir(workspace().join("compat-tests/go")))
     }
@@ -353,16 +302,14 @@ impl Tools {
     }
 }
 
-/// Installs the Debian packages that are missing. Some of them are needed to build third-party crates.
-pub(crate) fn install_debian_packages() -> Outcome {
-    install_missing(DEBIAN_PACKAGES)
-}
-
 fn install_missing(packages: &[DebianPackage]) -> Outcome {
     let missing: Vec<&str> =
         packages.iter().filter(|package| !(package.present)()).flat_map(|package| package.names).copied().collect();
     if missing.is_empty() {
         return Ok(());
+    }
+    if !may_be_root() {
+        return Err(format!("root must install {}", missing.join(" ")).into());
     }
     say(&format!("Debian packages: {}", missing.join(" ")));
     download(as_root("apt-get").args(["update", "-qq"]))?;
@@ -382,13 +329,16 @@ fn download(command: &mut Command) -> Outcome {
     run(command)
 }
 
-/// The command that installs packages of conda-forge below `root`. Their names come behind it.
-fn conda_forge(root: &Path) -> Command {
+/// The command that installs packages of conda-forge below `root`. The caller adds their names.
+fn conda_forge(root: &Path) -> Outcome<Command> {
+    if !is_installed("micromamba") {
+        return Err("put micromamba on the path".into());
+    }
     let mut create = Command::new("micromamba");
     create
         .args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
         .arg(root);
-    create
+    Ok(create)
 }
 
 /// Whether a program runs to a successful end.
@@ -396,10 +346,19 @@ fn runs(program: &str, arguments: &[&str]) -> bool {
     output_of(Command::new(program).args(arguments)).is_some()
 }
 
+fn is_root() -> bool {
+    output_of(Command::new("id").arg("-u")).is_some_and(|id| id == "0")
+}
+
+/// Sudo asks for a password at most once.
+fn may_be_root() -> bool {
+    static MAY: LazyLock<bool> = LazyLock::new(|| is_root() || runs("sudo", &["true"]));
+    *MAY
+}
+
 /// `program` with the rights of root: directly when we have them, by sudo otherwise.
 fn as_root(program: &str) -> Command {
-    let is_root = output_of(Command::new("id").arg("-u")).is_some_and(|id| id == "0");
-    let mut command = if is_root {
+    let mut command = if is_root() {
         Command::new(program)
     } else {
         let mut command = Command::new("sudo");

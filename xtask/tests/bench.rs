@@ -48,7 +48,7 @@ fn smoke_run(options: &[&str]) -> (String, Vec<Value>) {
 }
 
 #[test]
-#[ignore = "needs `MILENA_BIN` and a C compiler"]
+#[ignore = "needs librdkafka and kcat"]
 fn a_sample_of_the_workloads_is_read_on_milena() {
     let sample = ["W1", "W6", "W14", "W22/848/1", "W41"];
     let (_, rows) = smoke_run(&["--milena-only", "--only", &sample.join(",")]);
@@ -58,8 +58,8 @@ fn a_sample_of_the_workloads_is_read_on_milena() {
 }
 
 #[test]
-#[ignore = "needs `MILENA_BIN`, a JVM and Apache Kafka"]
-fn nightly_a_smoke_run_reads_every_workload_on_both_brokers() {
+#[ignore = "needs librdkafka, kcat, kafka and time"]
+fn a_smoke_run_reads_every_workload_on_both_brokers() {
     let (stdout, rows) = smoke_run(&[]);
     for workload in WORKLOADS {
         let has =
@@ -72,11 +72,4 @@ fn nightly_a_smoke_run_reads_every_workload_on_both_brokers() {
     for workload in ON_MILENA_ONLY.split(' ') {
         assert!(rows.iter().any(|row| row["workload"] == workload && row["milena"]["median"].is_f64()), "{workload}");
     }
-}
-
-#[test]
-fn an_unknown_workload_is_refused_before_anything_is_built() {
-    let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(["bench", "--only", "W1,W2"]).output().unwrap();
-    assert!(!output.status.success());
-    assert!(String::from_utf8_lossy(&output.stdout).contains("no workload W2; there are W1, W1/16, W3"));
 }

@@ -1,150 +1,242 @@
-//! W31, W34 and W35: steps that give a broker many producers or groups. Each ends when the broker has done its part.
+//! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
+//! and so do W36 and W50 to W73.
 
-use std::{
-    thread::{scope, sleep},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
-};
-
-use clap::ValueEnum;
-use kafka_protocol::{
-    messages::{
-        ConsumerGroupHeartbeatRequest, ListGroupsRequest, OffsetCommitRequest,
-        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
-    },
-    protocol::Request,
-};
-use uuid::Uuid;
+use std::{fs, path::Path, thread::sleep, time::Duration};
 
 use super::{
-    PATIENCE,
-    rebalances::until_coordinated,
-    transactions::{self, Plan},
+    brokers::{Broker, Program},
+    measure,
+    report::{Contender, Metric},
+    runs::Runs,
+    usage::Usage,
+    wire,
+    workload::{self, Job},
 };
-use crate::{
-    Outcome,
-    raw::{
-        Batch, Connection,
-        requests::{Topic, produce},
-        route, text, topic_name,
-    },
-};
+use crate::{Outcome, bench::shell::say};
 
-/// Requests that are sent before the first answer is read.
-const IN_FLIGHT: u32 = 100;
-/// Producers that commit at the same time, so that followers fetch markers together with other batches.
-const PRODUCERS: u32 = 8;
-/// Above the producer ids that the broker gives out.
-const FIRST_PRODUCER_ID: i64 = 1 << 40;
+type Measure = fn(&mut Growth<'_>) -> Outcome;
 
-/// What to do.
-#[derive(Clone, Copy, ValueEnum)]
-pub(super) enum Step {
-    /// Idempotent producers write one record each.
-    Producers,
-    /// Transactions are committed.
-    Transactions,
-    /// Groups of KIP-848 get one member each.
-    Join,
-    /// These members leave, and their groups expire.
-    Expire,
-    /// Groups without members commit offsets for ten partitions each.
-    Commit,
+/// Id, title and function of each workload.
+pub(crate) const ALL: [(&str, &str, Measure); 19] = [
+    ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
+    ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
+    ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
+    ("W33", "one more topic beside 1,000 and 10,000", one_more_topic),
+    ("W34", "ten waves of groups that come and expire", waves_of_groups),
+    ("W35", "metrics and console pages of 10,000 partitions and 1,000 groups", super::monitoring::run),
+    ("W36", "eight share consumers accept the records of one partition", super::share_group::run),
+    ("W50", "the same rate on 100 and 1,000 partitions", super::spread::partitions),
+    ("W51", "the same rate on 100 and 1,000 connections", super::spread::connections),
+    ("W52", "the same rate to 10 and 100 groups", super::spread::groups),
+    ("W53", "a follower catches up over a link with a round trip of 50 ms", super::link::run),
+    ("W60", "uploads to an S3 server", super::tiering::uploads),
+    ("W61", "a light load alone, and beside uploads", super::tiering::latency),
+    ("W62", "a consumer reads from a store with a latency of 100 ms", super::tiering::reads),
+    ("W63", "a start with 10 and 100 tiered segments", super::tiering::starts),
+    ("W70", "a mirror copies a backlog over a link with a round trip of 50 ms", super::mirroring::over_a_link),
+    ("W71", "the same copy by a mirror and by MirrorMaker 2", super::mirroring::beside_mirror_maker),
+    ("W72", "a mirror of 10,000 partitions", super::mirroring::many_partitions),
+    ("W73", "the cut-over of 1,000 idle partitions", super::mirroring::cut_over),
+];
+
+/// Each batch is just large enough to get an entry in the offset index.
+const SMALL_BATCHES: Job = workload::fill(1024, &[("batch.num.messages", "4")]);
+
+/// One program under one of these workloads.
+pub(crate) struct Growth<'a> {
+    pub(crate) runs: &'a mut Runs,
+    pub(crate) contender: Contender,
+    pub(crate) program: &'a Program,
+    pub(crate) rounds: u32,
 }
 
-/// Takes the step `plan.count` times.
-pub(super) fn run(step: Step, plan: &Plan) -> Outcome {
-    match step {
-        Step::Producers => old_producers(plan),
-        Step::Transactions => scope(|scope| {
-            let commit = |index| {
-                let id = format!("{}-{index}", plan.topic);
-                transactions::commit(&plan.broker, &id, &plan.topic, plan.count / PRODUCERS)
-                    .map_err(|it| it.to_string())
-            };
-            let threads: Vec<_> = (0..PRODUCERS).map(|index| scope.spawn(move || commit(index))).collect();
-            threads.into_iter().try_for_each(|thread| Ok(thread.join().map_err(|_| "a producer panicked")??))
-        }),
-        Step::Join => {
-            let request = ConsumerGroupHeartbeatRequest::default()
-                .with_rebalance_timeout_ms(30_000)
-                .with_subscribed_topic_names(Some(vec![topic_name(&plan.topic)]))
-                .with_topic_partitions(Some(Vec::new()));
-            // Enough names to reach every partition of `__consumer_offsets`.
-            (0..500).try_for_each(|index| until_coordinated(&plan.broker, &format!("group-{index}")))?;
-            beat_in_all_groups(plan, &request)
+impl Growth<'_> {
+    pub(super) fn start(&self, nodes: usize) -> Outcome<Vec<Broker>> {
+        Broker::start_cluster(self.program, &self.runs.dir.join(format!("{:?}", self.contender)), nodes)
+    }
+
+    /// The CPU seconds of all nodes for a unit of work, in each round. `work` returns its units.
+    pub(super) fn cpu_per_unit(&self, nodes: &[Broker], mut work: impl FnMut() -> Outcome<f64>) -> Outcome<Vec<f64>> {
+        let round = |_| {
+            let usage = Usage::of_nodes(nodes)?;
+            let units = work()?;
+            Ok(usage.spent()?.cpu_seconds / units)
+        };
+        (0..self.rounds).map(round).collect()
+    }
+
+    /// Records the rounds of each size, and their ratio to those of the first size.
+    pub(super) fn record(&mut self, name: &'static str, unit: &'static str, sizes: &[(&'static str, Vec<f64>)]) {
+        let mut add = |workload, unit, value| {
+            self.runs.report.add(self.contender, None, Metric { workload, name, unit }, value);
+        };
+        for (index, (workload, values)) in sizes.iter().enumerate() {
+            say(&format!("{workload}: {name} {values:.3?} {unit}"));
+            for (value, usual) in values.iter().zip(&sizes[0].1) {
+                add(workload, unit, *value);
+                if index > 0 && usual.is_normal() {
+                    add(workload, "times the usual size's", value / usual);
+                }
+            }
         }
-        Step::Commit => commit_in_all_groups(plan),
-        Step::Expire => {
-            beat_in_all_groups(plan, &ConsumerGroupHeartbeatRequest::default().with_member_epoch(-1))?;
-            until_no_group_is_left(&plan.broker)
+    }
+
+    /// Writes one partition, and restarts the broker with that log in all partitions of `topics`.
+    fn fill(&self, broker: &mut Broker, segment_bytes: u64, segments: u64, topics: &[(&str, i32)]) -> Outcome {
+        wire::create_topic(broker.cluster(), "model", 1, &[("segment.bytes", &segment_bytes.to_string())])?;
+        self.runs.client.run(broker, "model", 1, &SMALL_BATCHES, segments * segment_bytes / 1024)?;
+        for (topic, partitions) in topics {
+            wire::create_topic(broker.cluster(), topic, *partitions, &[])?;
         }
+
+        broker.terminate()?;
+        for (topic, partitions) in topics {
+            for partition in 0..*partitions {
+                link_log(&broker.data().join("model-0"), &broker.data().join(format!("{topic}-{partition}")))?;
+            }
+        }
+        broker.start_again(self.program, "log.initial.task.delay.ms=10000\n")?;
+        topics.iter().try_for_each(|(topic, partitions)| wire::await_leaders(broker.cluster(), topic, *partitions))
     }
 }
 
-fn old_producers(plan: &Plan) -> Outcome {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
-    let request = |index| {
-        let batch = Batch::new(now, &["value"]).by_producer(FIRST_PRODUCER_ID + i64::from(index), 0, 0);
-        let acks = if index + 1 == plan.count { -1 } else { 1 };
-        produce(7, acks, Topic { name: &plan.topic, id: Uuid::nil() }, &[(0, batch.encode())])
-    };
-    let leader = route::to_leaders(&plan.broker, &plan.topic)?.pop().ok_or("no leader")?;
-    send_all(leader, 7, plan.count, request, |answer| answer.responses[0].partition_responses[0].error_code)
-}
-
-fn commit_in_all_groups(plan: &Plan) -> Outcome {
-    (0..500).try_for_each(|index| until_coordinated(&plan.broker, &format!("group-{index}")))?;
-    let request = |index: u32| {
-        let row = |row| OffsetCommitRequestPartition::default().with_partition_index((index % 100 * 10 + row) as i32);
-        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(&plan.topic));
-        OffsetCommitRequest::default()
-            .with_group_id(text(&format!("group-{index}")).into())
-            .with_topics(vec![topic.with_partitions((0..10).map(row).collect())])
-    };
-    send_all(Connection::open(&plan.broker)?, 7, plan.count, request, |answer| {
-        answer.topics[0].partitions[0].error_code
-    })
-}
-
-fn beat_in_all_groups(plan: &Plan, request: &ConsumerGroupHeartbeatRequest) -> Outcome {
-    let request = |index| {
-        request
-            .clone()
-            .with_group_id(text(&format!("group-{index}")).into())
-            .with_member_id(text(&format!("{index:022}")))
-    };
-    send_all(Connection::open(&plan.broker)?, 1, plan.count, request, |answer| answer.error_code)
-}
-
-fn send_all<R: Request<Response: std::fmt::Debug>>(
-    mut connection: Connection,
-    version: i16,
-    count: u32,
-    request: impl Fn(u32) -> R,
-    error_code: impl Fn(&R::Response) -> i16,
-) -> Outcome {
-    connection.set_answer_timeout(PATIENCE)?;
-    for first in (0..count).step_by(IN_FLIGHT as usize) {
-        let indexes = first..count.min(first + IN_FLIGHT);
-        indexes.clone().try_for_each(|index| connection.send(version, &request(index)))?;
-        for index in indexes {
-            match error_code(&connection.receive_any::<R>(version)?.response().ok_or("no answer")?) {
-                0 => {}
-                code => return Err(format!("request {index} was answered with error {code}").into()),
+/// Gives a partition the closed segments of another, and an empty active one. They are hard links, so a terabyte fits on any disk.
+fn link_log(from: &Path, to: &Path) -> Outcome {
+    let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let names = names.collect::<Outcome<Vec<_>>>()?;
+    let active = names.iter().filter_map(|name| name.strip_suffix(".log")).max().ok_or("no segment")?;
+    for name in &names {
+        let (from, to) = (from.join(name), to.join(name));
+        match name.split_once('.') {
+            Some((base_offset, _)) if base_offset < active => {
+                // The empty log has files of these names.
+                let _ = fs::remove_file(&to);
+                fs::hard_link(from, to)?;
             }
+            Some((base_offset, "log" | "index" | "timeindex")) if base_offset == active => fs::write(to, [])?,
+            Some((base_offset, "snapshot")) if base_offset == active => _ = fs::copy(from, to)?,
+            None if name == "leader-epoch-checkpoint" => _ = fs::copy(from, to)?,
+            _ => {}
         }
     }
     Ok(())
 }
 
-fn until_no_group_is_left(broker: &str) -> Outcome {
-    let (mut connection, started) = (Connection::open(broker)?, Instant::now());
-    while started.elapsed() < PATIENCE {
-        sleep(Duration::from_secs(1));
-        let listed = connection.call(4, &ListGroupsRequest::default())?.response().ok_or("no list of groups")?;
-        if listed.error_code == 0 && listed.groups.is_empty() {
-            return Ok(());
-        }
+fn catch_up(growth: &mut Growth<'_>) -> Outcome {
+    const MESSAGES: u64 = 3_000_000;
+    let topics = [("usual", 20), ("large", 200), ("huge", 1000)];
+    let mut nodes = growth.start(1)?;
+    growth.fill(&mut nodes[0], 1 << 30, 1, &topics)?;
+
+    let read = |topic, partitions| {
+        let job = Job::ReadBack { of: "W30" };
+        Ok(growth.runs.client.run(&nodes[0], topic, partitions, &job, MESSAGES)?.gigabytes)
+    };
+    // This warms a JVM up.
+    growth.cpu_per_unit(&nodes, || read("model", 1))?;
+
+    // Milena verifies the checksums of old records when it first serves them.
+    let (mut first, mut again) = (Vec::new(), Vec::new());
+    for (id, (topic, partitions)) in ["W30/20", "W30/200", "W30/1000"].into_iter().zip(topics) {
+        let mut rounds = growth.cpu_per_unit(&nodes, || read(topic, partitions))?;
+        again.push((id, rounds.split_off(rounds.len().min(1))));
+        first.push((id, rounds));
     }
-    Err(format!("groups are left after {PATIENCE:?}").into())
+    growth.record("broker CPU, first read", "s/GB", &first);
+    growth.record("broker CPU, later reads", "s/GB", &again);
+    nodes.into_iter().try_for_each(Broker::kill)
+}
+
+fn old_producers(growth: &mut Growth<'_>) -> Outcome {
+    const TRANSACTIONS: u32 = 1000;
+    let nodes = growth.start(3)?;
+    let client = &growth.runs.client;
+    let mut sizes = Vec::new();
+    for (id, topic, producers) in [("W31/10000", "usual", 10_000), ("W31/100000", "large", 100_000)] {
+        wire::create_topic(nodes[0].cluster(), topic, 1, &[])?;
+        client.step(&nodes[0], "producers", topic, producers)?;
+        let commit =
+            || client.step(&nodes[0], "transactions", topic, TRANSACTIONS).map(|()| f64::from(TRANSACTIONS) / 1e3);
+        // This warms a JVM up.
+        commit()?;
+        sizes.push((id, growth.cpu_per_unit(&nodes, commit)?));
+    }
+    growth.record("CPU of all brokers", "ms/transaction", &sizes);
+    nodes.into_iter().try_for_each(Broker::kill)
+}
+
+fn first_retention(growth: &mut Growth<'_>) -> Outcome {
+    const PARTITIONS: i32 = 200;
+    /// Longer than the `log.initial.task.delay.ms` of [`Growth::fill`].
+    const WINDOW: Duration = Duration::from_secs(15);
+    let (mut cpu, mut read) = (Vec::new(), Vec::new());
+    for (id, segments) in [("W32/10", 10), ("W32/100", 100)] {
+        let mut broker = growth.start(1)?.remove(0);
+        growth.fill(&mut broker, 1 << 20, segments, &[("old", PARTITIONS)])?;
+
+        let (usage, read_before) = (Usage::of(&[broker.pid()])?, measure::bytes_read_by(broker.pid())?);
+        sleep(WINDOW);
+        let seconds = usage.spent()?.cpu_seconds;
+        cpu.push((id, vec![seconds * 1e3 / f64::from(PARTITIONS)]));
+        read.push((id, vec![(measure::bytes_read_by(broker.pid())? - read_before) / 1e3 / f64::from(PARTITIONS)]));
+        broker.kill()?;
+    }
+    growth.record("broker CPU", "ms/partition", &cpu);
+    growth.record("read", "KB/partition", &read);
+    Ok(())
+}
+
+fn one_more_topic(growth: &mut Growth<'_>) -> Outcome {
+    const TOPICS: u32 = 100;
+    const CONFIGS: &[(&str, &str)] = &[("retention.ms", "86400000")];
+    let nodes = growth.start(1)?;
+    let (cluster, mut topics, mut sizes) = (nodes[0].cluster(), 0, Vec::new());
+    let names = |topics: &mut u32| {
+        *topics += TOPICS;
+        (*topics - TOPICS..*topics).map(|index| format!("team.topic-{index}")).collect::<Vec<_>>()
+    };
+    for (id, size) in [("W33/1000", 1000), ("W33/10000", 10_000)] {
+        while topics < size {
+            wire::create_topics(cluster, &names(&mut topics), 1, CONFIGS)?;
+        }
+        let create = || {
+            names(&mut topics).iter().try_for_each(|name| wire::create_topic(cluster, name, 1, CONFIGS))?;
+            Ok(f64::from(TOPICS) / 1e3)
+        };
+        sizes.push((id, growth.cpu_per_unit(&nodes, create)?));
+    }
+    growth.record("broker CPU", "ms/topic", &sizes);
+    nodes.into_iter().try_for_each(Broker::kill)
+}
+
+fn waves_of_groups(growth: &mut Growth<'_>) -> Outcome {
+    const GROUPS: u32 = 20_000;
+    /// Longer than Milena's interval for returning freed memory.
+    const QUIET: Duration = Duration::from_secs(35);
+    const PROPERTIES: &str = "offsets.retention.check.interval.ms=2000\n\
+        group.consumer.session.timeout.ms=600000\ngroup.consumer.max.session.timeout.ms=600000\n";
+    let mut broker = growth.start(1)?.remove(0);
+    broker.terminate()?;
+    broker.start_again(growth.program, PROPERTIES)?;
+    wire::create_topic(broker.cluster(), "orders", 1, &[])?;
+
+    let resident = || measure::footprint_of(broker.pid()).map(|footprint| vec![footprint.resident_megabytes]);
+    let (mut cpu, mut full, mut after) = (Vec::new(), Vec::new(), Vec::new());
+    for id in [Some("W34/1")].into_iter().chain([None; 8]).chain([Some("W34/10")]) {
+        let before = measure::cpu_of(broker.pid())?;
+        growth.runs.client.step(&broker, "join", "orders", GROUPS)?;
+        let with_groups = resident()?;
+        growth.runs.client.step(&broker, "expire", "orders", GROUPS)?;
+
+        let Some(id) = id else { continue };
+        let seconds = measure::cpu_of(broker.pid())?.saturating_sub(before).as_secs_f64();
+        cpu.push((id, vec![seconds * 1e6 / f64::from(GROUPS)]));
+        full.push((id, with_groups));
+        sleep(QUIET);
+        after.push((id, resident()?));
+    }
+    growth.record("broker CPU", "µs/group", &cpu);
+    growth.record("memory with the groups", "MB resident", &full);
+    growth.record("memory after they expired", "MB resident", &after);
+    broker.kill()
 }

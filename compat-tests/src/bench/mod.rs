@@ -1,28 +1,221 @@
-//! The load of `cargo xtask bench` on the coordinators: transactions (W14), rebalances (W22) and growth (W31, W34).
+//! `compat bench`, which `cargo xtask bench` starts with a broker: what Milena costs beside Apache Kafka on this machine.
 //!
-//! Each of the first two prints a line when it is ready and another one, JSON, when its time is over: what the broker spends in between is
-//! what the benchmark reads. Latencies are in microseconds.
+//! One broker on core 1, librdkafka's own client on core 0. What is compared is the broker's CPU time per gigabyte or per
+//! request, not megabytes per second: on one core the client is full before a good broker is. First a JVM is started
+//! for every workload (fresh), then one is warmed up and both brokers take turns, A B B A, the one that waits being
+//! stopped. Each round begins with a calibration, and rounds on a disturbed machine are dropped. `docs/benchmark.md`
+//! tells more.
 
-pub(crate) mod classic;
-pub(crate) mod consumer;
+mod brokers;
+mod client;
+mod cluster;
+mod coordinators;
+mod device;
+mod dialogue;
+pub(crate) mod failover;
+mod floor;
 mod growth;
-pub(crate) mod rebalances;
-pub(crate) mod transactions;
+mod link;
+pub(crate) mod load;
+mod machine;
+mod measure;
+mod mirroring;
+mod monitoring;
+pub(crate) mod page;
+mod pinned;
+mod report;
+mod runs;
+mod session;
+mod share_group;
+mod shell;
+mod spread;
+mod steady;
+mod still;
+mod tiering;
+mod usage;
+mod warm_up;
+mod wire;
+mod workload;
 
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
 
-use crate::Outcome;
+use clap::Args;
+use serde_json::json;
 
-/// Only a coordinator that hangs takes longer for anything.
-const PATIENCE: Duration = Duration::from_mins(5);
+use crate::{
+    Outcome,
+    cluster::{Release, Tools},
+    print_line,
+};
+use brokers::Program;
+use client::Client;
+use report::Report;
+use runs::Runs;
+use session::Session;
+use shell::{say, workspace};
 
-/// How long `action` takes.
-fn timed(action: impl FnOnce() -> Outcome) -> Outcome<Duration> {
-    let started = Instant::now();
-    action()?;
-    Ok(started.elapsed())
+const REFERENCE: Release = Release::V4_4_0;
+const IDLE_ID: &str = "W17";
+const START_ID: &str = "W18";
+
+/// The name and the workloads of each set.
+const SETS: [(&str, &str); 6] = [
+    (
+        "whole-page",
+        "W1 W1/16 W3 W4 W6 W8 W14 W14/10 W17 W18 W20 W22/1 W22/10 W22/100 W22/848/1 W22/848/10 W22/848/100 W24 W-TLS W-TLS/fetch \
+         W30 W31 W32 W33 W34 W35 W36 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47 W48 \
+         W50 W51 W52 W53 W60 W61 W62 W63 W70 W71 W72 W73",
+    ),
+    ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47"),
+    ("growth", "W50 W51 W52 W53"),
+    ("tiering", "W60 W61 W62 W63"),
+    ("mirroring", "W70 W71 W72 W73"),
+    ("W-TLS", "W-TLS W-TLS/fetch"),
+];
+
+/// Only a broker that hangs takes longer for anything. On a busy machine a JVM starts for a minute, and Kafka makes or
+/// deletes a thousand logs for another two, also before it stops.
+const PATIENCE: Duration = Duration::from_mins(10);
+
+/// What to measure.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Only these workloads, by their ids (`W1,W8`) or by a set (`whole-page`, `page`, `growth`, `tiering`, `mirroring`). W30 to W36 and W50 to W73 run only if they are named.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
+    /// How often both brokers take their turn.
+    #[arg(long, default_value_t = 5)]
+    rounds: u32,
+    /// A few seconds for each workload, to see that everything works: the figures mean nothing.
+    #[arg(long)]
+    quick: bool,
+    /// Without Apache Kafka, and without the floors.
+    #[arg(long)]
+    milena_only: bool,
+    /// Only checks these options.
+    #[arg(long, hide = true)]
+    check: bool,
 }
 
-fn microseconds(latencies: &[Duration]) -> Vec<f64> {
-    latencies.iter().map(|latency| latency.as_secs_f64() * 1e6).collect()
+impl Options {
+    fn rounds(&self) -> u32 {
+        if self.quick { 1 } else { self.rounds }
+    }
+
+    /// The performance page has fewer rounds of the long workloads in which no Kafka broker takes part.
+    fn rounds_of(&self, id: &str) -> u32 {
+        match report::numbers_in(id).first() {
+            Some(30..=35 | 50..=63) if self.is_for_page() => self.rounds().min(3),
+            Some(70..=73) if self.is_for_page() => 1,
+            _ => self.rounds(),
+        }
+    }
+
+    /// Whether Kafka runs only where `docs/performance.md` shows it.
+    fn is_for_page(&self) -> bool {
+        self.only.iter().any(|name| name == "page" || name == "whole-page")
+    }
+}
+
+/// Runs the benchmark, prints the table and writes `target/bench/<time>.json`. Says whether every workload ran.
+pub(crate) fn run(options: &Options) -> Outcome<bool> {
+    let named = named(&options.only)?;
+    if options.check {
+        return Ok(true);
+    }
+    let started = Instant::now();
+    let mut session = prepare(options, named)?;
+    machine::warn_if_busy();
+    session.run()?;
+
+    publish(&session.runs, started.elapsed());
+    Ok(session.runs.report.failures.is_empty())
+}
+
+/// The ids that `--only` stands for.
+fn named(only: &[String]) -> Outcome<Vec<&str>> {
+    let ids = workload::ALL.iter().map(|workload| workload.id).chain([IDLE_ID, START_ID]).chain(cluster::ids());
+    let ids: Vec<_> = ids.chain(growth::ALL.map(|(id, ..)| id)).collect();
+
+    let members = only.iter().map(|name| SETS.iter().find(|set| set.0 == name).map_or(name.as_str(), |set| set.1));
+    let named: Vec<_> = members.flat_map(|ids| ids.split(' ')).collect();
+    match named.iter().find(|id| !ids.contains(id)) {
+        Some(unknown) => Err(format!("no workload {unknown}; there are {}", ids.join(", ")).into()),
+        None => Ok(named),
+    }
+}
+
+fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>> {
+    let (dir, quick) = (workspace().join("target/bench"), options.quick);
+    fs::create_dir_all(&dir)?;
+    let client = Client::build(&dir, quick)?;
+    // A smoke run ends before the optimising compiler pays.
+    let jvm_options: &[&str] = if quick { &["-XX:TieredStopAtLevel=1"] } else { &[] };
+    let kafka = (!options.milena_only).then(|| Program::kafka(&Tools::find().dir, jvm_options)).transpose()?;
+    let milena = Program::milena(&Tools::find().milena)?;
+    pinned::move_to_client_core()?;
+
+    let mut conditions = machine::conditions(milena.executable(), kafka.as_ref().map(Program::executable));
+    let arguments: Vec<_> = std::env::args().skip(1).collect();
+    conditions.insert("command".to_owned(), json!(format!("cargo xtask {}", arguments.join(" "))));
+    conditions.insert("kafka".to_owned(), json!(kafka.is_some().then_some(REFERENCE.version())));
+    conditions.insert("librdkafka".to_owned(), json!(client.version()));
+    conditions.insert("quick".to_owned(), json!(quick));
+
+    let file = dir.join(format!("{}.json", unix_seconds()?));
+    say(&format!("the readings go to {}", shown(&file)));
+    let runs = Runs { client, dir, quick, report: Report::default(), file, conditions };
+    Ok(Session { options, named, milena, kafka, runs, calibrations: Vec::new() })
+}
+
+fn publish(runs: &Runs, took: Duration) {
+    section("results: median [min..max] of the rounds");
+    for (key, value) in &runs.conditions {
+        print_line(&format!("{key}: {value}"));
+    }
+    print_line("");
+    for line in runs.report.table() {
+        print_line(&line);
+    }
+
+    print_line("");
+    for failure in &runs.report.failures {
+        say(&format!("failed: {failure}"));
+    }
+    say(&format!("took {} s; {}", took.as_secs(), shown(&runs.file)));
+}
+
+fn unix_seconds() -> Outcome<u64> {
+    Ok(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs())
+}
+
+fn shown(file: &Path) -> String {
+    file.strip_prefix(workspace()).unwrap_or(file).display().to_string()
+}
+
+fn section(name: &str) {
+    print_line("");
+    print_line(&format!("===== {name}"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_workload_is_refused() {
+        let refusal = named(&["W1".to_owned(), "W2".to_owned()]).unwrap_err().to_string();
+        assert!(refusal.starts_with("no workload W2; there are W1, W1/16, W3"), "{refusal}");
+    }
+
+    #[test]
+    fn a_set_stands_for_known_workloads() {
+        for (set, ids) in SETS {
+            assert_eq!(named(&[set.to_owned(), "W3".to_owned()]).unwrap().join(" "), format!("{ids} W3"));
+        }
+    }
 }

@@ -16,8 +16,6 @@ mod produce;
 mod transactions;
 mod workload;
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
-
 use self::{
     pair::{Pair, Tally},
     workload::Workload,

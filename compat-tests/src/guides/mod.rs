@@ -16,13 +16,13 @@ use crate::{
     Outcome,
     cluster::{Program, Release, Tools},
     logged_errors::LoggedErrors,
-    print_line, run_command, side_by_side,
+    run_command, side_by_side,
     verdict::needs,
 };
 use page::Page;
 
 const GUIDES: [&str; 10] = [
-    SLOW,
+    "moving-from-a-hosted-kafka",
     "moving-from-kafka",
     "metrics-pipeline",
     "three-brokers-on-one-host",

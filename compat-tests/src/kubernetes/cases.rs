@@ -18,7 +18,7 @@ use crate::{Outcome, testbed::records::TOPIC, zookeeper::setup::require};
 
 type Case = fn(&Site) -> Outcome;
 
-/// The gate runs the first. The longest of the others come first.
+/// Without `--all`, only the first runs. The longest of the others come first.
 pub(super) const CASES: &[(&str, Case)] = &[
     ("upgrade", upgrade),
     ("slow-follower", slow_follower),

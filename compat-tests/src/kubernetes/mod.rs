@@ -33,7 +33,7 @@ use crate::{
     Outcome,
     cluster::{SOURCES, Tools},
     logged_errors::LoggedErrors,
-    print_line, run_command, side_by_side,
+    side_by_side,
     verdict::{needs_namespaces, needs_program},
 };
 use cases::CASES;

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, env, fs, process::Command, sync::Arc};
 
-use rand::{SeedableRng as _, rngs::SmallRng};
 use serde_json::Value;
 
 use super::{

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap, fmt::Write as _, fs, io::Write as _, path::Path, process::Command, thread, time::Duration,
 };
 
-use rand::{SeedableRng as _, rngs::SmallRng};
 use serde_json::json;
 
 use super::{

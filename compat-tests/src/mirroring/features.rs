@@ -20,7 +20,6 @@ use crate::{
     crash_groups::client,
     faults::loop_disk::LoopDisk,
     moving::site::{Side, Site},
-    print_line,
     raw::topic_name,
     testbed::{PARTITIONS, nodes::until, records::TOPIC},
     zookeeper::setup::require,

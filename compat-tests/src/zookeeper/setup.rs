@@ -1,13 +1,6 @@
 //! A real Apache ZooKeeper, and nodes with files of its era.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    net::TcpStream,
-    path::Path,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, fs, net::TcpStream, path::Path, process::Command, time::Duration};
 
 use kafka_protocol::messages::{
     DescribeQuorumRequest,

@@ -8,7 +8,7 @@ use crate::shell::{Outcome, cargo, is_installed, say};
 const VERSION: &str = "0.19.0";
 
 impl Tools {
-    /// The program that [`Tools::install`] installs.
+    /// The installed program.
     pub(crate) fn cargo_deny(&self) -> PathBuf {
         self.cargo_deny_root().join("bin/cargo-deny")
     }
@@ -24,7 +24,7 @@ impl Tools {
         }
 
         if is_installed("micromamba") {
-            match download(conda_forge(&root).arg(format!("cargo-deny={VERSION}"))) {
+            match download(conda_forge(&root)?.arg(format!("cargo-deny={VERSION}"))) {
                 Ok(()) => return Ok(()),
                 Err(error) => say(&format!("{error}; compiling cargo-deny instead")),
             }

@@ -19,7 +19,7 @@ const PACKAGES: &str = "--include=busybox,ca-certificates,netcat-openbsd,systemd
 
 impl Tools {
     /// Installs what `cargo xtask containers` needs beside Kafka's clients and ZooKeeper.
-    pub(crate) fn install_for_containers(&self) -> Outcome {
+    pub(super) fn install_for_containers(&self) -> Outcome {
         install_missing(DEBIAN_PACKAGES)?;
         let artifacts = [("org.testcontainers", "kafka", JAVA_VERSION), ("org.slf4j", "slf4j-nop", SLF4J_VERSION)];
         self.install_jars(&format!("testcontainers-java-{JAVA_VERSION}"), &artifacts)?;

@@ -1,4 +1,4 @@
-//! The emulators of Azure's and Google's stores. They take minutes to install, so the gate does without them.
+//! The emulators of Azure's and Google's stores.
 
 use super::{Tools, download};
 use crate::shell::{Outcome, say};
@@ -9,7 +9,7 @@ const FAKE_GCS_SERVER_VERSION: &str = "1.56.1";
 
 impl Tools {
     /// Installs Azurite and fake-gcs-server, for `compat tiering --store`.
-    pub(crate) fn install_emulators(&self) -> Outcome {
+    pub(super) fn install_emulators(&self) -> Outcome {
         self.install_npm("azurite", AZURITE_VERSION)?;
 
         let bin = self.dir.join(format!("fake-gcs-server-{FAKE_GCS_SERVER_VERSION}"));

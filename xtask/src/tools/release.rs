@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use super::{DebianPackage, Tools, conda_forge, download, install_debian_packages, install_missing};
+use super::{DebianPackage, Tool, Tools, conda_forge, download, install_missing};
 use crate::{
     architecture::Architecture,
     release::dockerfile,
@@ -55,8 +55,11 @@ impl Tools {
         }
         let version = rust_version()?;
         install_from_conda_forge(&self.rust_with_sources()?, &format!("rust={version} rust-src={version}"))?;
-        install_from_conda_forge(&self.dir.join("actionlint"), ACTIONLINT)?;
         self.install_kubernetes()
+    }
+
+    pub(super) fn install_actionlint(&self) -> Outcome {
+        install_from_conda_forge(&self.dir.join("actionlint"), ACTIONLINT)
     }
 
     pub(crate) fn install_gcc(&self, architecture: Architecture) -> Outcome {
@@ -67,7 +70,7 @@ impl Tools {
 
     /// Installs what profile-guided optimisation needs. Returns the `llvm-profdata` of the compiler's LLVM.
     pub(crate) fn install_for_training(&self) -> Outcome<PathBuf> {
-        install_debian_packages()?;
+        Self::install(&[Tool::Librdkafka, Tool::Kcat])?;
         let versions = output_of(Command::new("rustc").arg("-vV")).ok_or("rustc does not answer")?;
         let version = versions.lines().find_map(|line| line.strip_prefix("LLVM version: "));
         let dir = self.dir.join("llvm");
@@ -112,7 +115,7 @@ impl Tools {
 }
 
 fn install_from_conda_forge(dir: &Path, packages: &str) -> Outcome {
-    install_once(dir, packages, || download(conda_forge(dir).args(packages.split(' '))))
+    install_once(dir, packages, || download(conda_forge(dir)?.args(packages.split(' '))))
 }
 
 /// Removes the folder and calls `install`, unless the folder has exactly these packages.

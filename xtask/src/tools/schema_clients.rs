@@ -1,4 +1,4 @@
-//! The clients of `compat schemas`, and the lints of the programs that test schemas.
+//! The clients of `compat schemas`, and the lints of their programs and of the console's script.
 
 use std::{fs, process::Command};
 
@@ -20,11 +20,10 @@ const NODE_PACKAGES: [&str; 4] = [
 ];
 
 impl Tools {
-    /// Installs confluent-kafka with its serializers, the clients for Node, the linters of Python, and Java's Avro.
-    pub(super) fn install_schema_tools(&self) -> Outcome {
+    /// Installs confluent-kafka with its serializers, and the clients for Node.
+    pub(super) fn install_schema_clients(&self) -> Outcome {
         let package = CONFLUENT_KAFKA.replace("==", "[avro,json,protobuf]==");
         self.install_python(&python_folder(), &package, &PYTHON_CODECS)?;
-        self.install_python(PYTHON_LINTS, MYPY, &[RUFF])?;
 
         let node = self.dir.join("schema-clients");
         let (complete, packages) = (node.join("complete"), NODE_PACKAGES.join(" "));
@@ -35,7 +34,13 @@ impl Tools {
             download(npm.args(NODE_PACKAGES))?;
             fs::write(complete, packages)?;
         }
+        Ok(())
+    }
 
+    /// Installs the linters of Python, TypeScript, and Java's Avro.
+    pub(super) fn install_linters(&self) -> Outcome {
+        self.install_python(PYTHON_LINTS, MYPY, &[RUFF])?;
+        self.install_npm("typescript", TYPESCRIPT_VERSION)?;
         if self.dir.join(format!("avro/avro-{AVRO_VERSION}.jar")).exists() {
             return Ok(());
         }
@@ -46,7 +51,7 @@ impl Tools {
         download(maven.arg(format!("-DoutputDirectory={}", self.dir.join("avro").display())))
     }
 
-    /// Lints the programs in Python, Java, JavaScript and Go, and checks their types. Call [`Tools::install`] first.
+    /// Lints the programs in Python, Java, JavaScript and Go, and checks their types.
     pub(crate) fn lint_schema_programs(&self) -> Outcome {
         let (linters, files) =
             (self.dir.join(PYTHON_LINTS).join("bin"), PYTHON_FILES.map(|file| workspace().join(file)));
@@ -66,7 +71,9 @@ impl Tools {
         // TypeScript finds packages only above the file.
         let (node, sources) = (self.dir.join("schema-clients"), workspace().join("compat-tests"));
         fs::copy(sources.join("javascript/schemas.js"), node.join("schemas.js"))?;
-        let mut tsc = Command::new(self.dir.join(format!("typescript-{TYPESCRIPT_VERSION}/node_modules/.bin/tsc")));
+        let program = self.dir.join(format!("typescript-{TYPESCRIPT_VERSION}/node_modules/.bin/tsc"));
+        run(Command::new(&program).arg("--project").arg(workspace().join("broker/console/assets/jsconfig.json")))?;
+        let mut tsc = Command::new(program);
         tsc.args(["--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck", "--module", "nodenext"]);
         run(tsc.arg("schemas.js").current_dir(&node))?;
 

@@ -3,29 +3,21 @@
 use std::fs;
 
 use super::{Tools, conda_forge, download};
-use crate::shell::{Outcome, is_installed, say};
+use crate::shell::Outcome;
 
 const VERSION: &str = "4.18";
 
 impl Tools {
-    /// Puts conda-forge's build at `seaweedfs/bin/weed`. Without micromamba it says what is missing, and installs nothing.
+    /// Puts conda-forge's build at `seaweedfs/bin/weed`.
     pub(super) fn install_seaweedfs(&self) -> Outcome {
         let root = self.dir.join("seaweedfs");
         if root.join("bin/weed").exists() {
-            return Ok(());
-        }
-        if !is_installed("micromamba") {
-            say(&format!(
-                "SeaweedFS is not installed, and the tests of tiered storage with S3 need it. Put micromamba on the path and \
-                 run `cargo xtask tools` again, or put SeaweedFS {VERSION} at {}",
-                root.join("bin/weed").display()
-            ));
             return Ok(());
         }
         if root.exists() {
             fs::remove_dir_all(&root)?;
         }
 
-        download(conda_forge(&root).arg(format!("seaweedfs={VERSION}")))
+        download(conda_forge(&root)?.arg(format!("seaweedfs={VERSION}")))
     }
 }

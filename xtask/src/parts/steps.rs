@@ -1,0 +1,83 @@
+//! The steps of parts that are more than a command line.
+
+use crate::{
+    alone::{UPGRADES_FROM, container_tests, earlier_build},
+    architecture::Architecture,
+    arm64,
+    gate::{Entry, Gate},
+    release,
+    setup::Setup,
+    shell::{Outcome, cargo, xtask},
+    side_by_side::job,
+    test::lints_and_documentation,
+    unit_tests::{self, Choice},
+};
+
+/// Those that name tools, also the ones that the gate runs.
+pub(super) fn ignored_tests(gate: &mut Gate, setup: &mut Setup) -> Outcome {
+    setup.build_tests()?;
+    unit_tests::run(gate, setup, Choice::Ignored)
+}
+
+pub(super) fn unit_tests(gate: &mut Gate, setup: &mut Setup) -> Outcome {
+    setup.build_tests()?;
+    unit_tests::run(gate, setup, Choice::Plain)
+}
+
+pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
+    let (mut builds, mut upgrades) = (Vec::new(), Vec::new());
+    for commit in UPGRADES_FROM {
+        let ((build, binary), mut upgrade) = (earlier_build(commit)?, setup.command("compat upgrade --from")?);
+        upgrade.arg(binary);
+        builds.push(job(&format!("build of {commit}"), build));
+        upgrades.push(job(&format!("rolling upgrade from {commit}"), upgrade));
+    }
+
+    if gate.checks_side_by_side(builds, 1, |_, _| true) {
+        gate.tests_side_by_side(upgrades, 2, Entry::Program);
+    }
+    Ok(())
+}
+
+/// The code that the gate does not compile, and what is compared with Kafka's jars.
+#[expect(clippy::unnecessary_wraps, reason = "all steps have one type")]
+pub(super) fn sources(gate: &mut Gate, _: &mut Setup) -> Outcome {
+    release::check_workflows(gate);
+    let lints = cargo(["clippy", "--package=milena-container-tests", "--all-features", "--", "-D", "warnings"]);
+    let mut fuzz = cargo(["clippy", "--locked", "--manifest-path=broker/fuzz/Cargo.toml", "--all-features"]);
+    fuzz.arg("--target-dir=target/fuzz");
+
+    let others = [
+        job("every difference from Kafka's definitions has a reason", xtask(&["kafka-diff"])),
+        job("lints of the tests with Testcontainers", lints),
+        job("check of broker/fuzz", fuzz),
+    ];
+    gate.checks_side_by_side(others.into_iter().chain(lints_and_documentation()).collect(), 1, |_, _| true);
+    Ok(())
+}
+
+pub(super) fn build_amd64(gate: &mut Gate, _: &mut Setup) -> Outcome {
+    build(gate, Architecture::Amd64)
+}
+
+pub(super) fn build_arm64(gate: &mut Gate, _: &mut Setup) -> Outcome {
+    build(gate, Architecture::Arm64)
+}
+
+fn build(gate: &mut Gate, architecture: Architecture) -> Outcome {
+    let binary = architecture.broker("dist", None)?;
+    gate.count(
+        &format!("{} is for {}", binary.display(), architecture.name()),
+        Architecture::of(&binary)? == architecture,
+    );
+    Ok(())
+}
+
+pub(super) fn files_of_release(gate: &mut Gate, setup: &mut Setup) -> Outcome {
+    let binaries = setup.release.as_ref().ok_or("the part has no release")?;
+    gate.tests(&mut container_tests(&binaries[0], Some(&release::make(binaries)?))?)
+}
+
+pub(super) fn emulated(gate: &mut Gate, setup: &mut Setup) -> Outcome {
+    arm64::run(gate, &setup.built.program("compat")?, setup.release.as_ref().ok_or("the part has no release")?)
+}

@@ -1,0 +1,232 @@
+//! All parts of the tests. `docs/testing.md` describes them, and the workflows are a matrix over this table.
+
+use super::{
+    Input::{Release, Source, TestBuild},
+    Part,
+    Step::{Call, Run},
+    When, steps,
+};
+use crate::{
+    test,
+    tools::Tool::{
+        Actionlint, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3, KafkaTests, Kcat,
+        Kerberos, Kubernetes, Librdkafka, OldKafkas, Prometheus, Release as Compilers, Root, SchemaClients, Seaweedfs,
+        Telegraf, Time,
+    },
+};
+
+/// Every part covers these, too.
+pub(super) const COVERED_BY_ALL: &str = "Cargo.toml Cargo.lock .cargo .ci";
+
+const PRODUCT: &str = "broker controller protocol config";
+
+/// In the order of `cargo xtask test --all`.
+pub(crate) const PARTS: &[Part] = &[
+    GATE,
+    Part {
+        name: "clients",
+        when: When::Changed,
+        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf],
+        input: TestBuild,
+        covers: "protocol broker/server broker/coordinator broker/share broker/net broker/tls broker/sasl broker/config broker/storage \
+                 broker/replica controller/metadata compat-tests/src/scenarios compat-tests/src/raw compat-tests/src/cluster \
+                 compat-tests/recorded compat-tests/deviations compat-tests/java compat-tests/javascript compat-tests/python",
+        minutes: 15,
+        steps: &[Run(&["compat run"]), Run(&["compat run --three-nodes"])],
+    },
+    Part {
+        name: "operating",
+        when: When::Changed,
+        tools: &[
+            Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Chromium, Prometheus, Kerberos, Root,
+            Time,
+        ],
+        input: TestBuild,
+        covers: "broker/src broker/console broker/doctor broker/metrics broker/http broker/client broker/tools broker/rebalance \
+                 broker/sasl broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c",
+        minutes: 20,
+        steps: &[Call("the tests that `cargo test` ignores", steps::ignored_tests), Run(&["compat guides --all"])],
+    },
+    Part {
+        name: "faults",
+        when: When::Changed,
+        tools: &[Librdkafka, Faults, Kafka],
+        input: TestBuild,
+        covers: "broker/storage broker/partition broker/replica broker/server broker/coordinator broker/share controller \
+                 compat-tests/src/testbed compat-tests/src/cluster_faults compat-tests/src/faults compat-tests/src/crash_groups \
+                 compat-tests/src/soak",
+        minutes: 30,
+        steps: &[
+            Run(&[
+                "compat cluster-faults --rounds 4",
+                "compat cluster-faults --tiered --rounds 4",
+                "compat cluster-faults --tables --rounds 2",
+                "compat cluster-faults --groups --rounds 4",
+                "compat cluster-faults --tables --tiered --faults 1 --rounds 1",
+                "compat reassignments",
+                "compat soak --minutes 3",
+                "compat distant --seconds 30",
+                "compat copiers --reassignments 12",
+                "compat share-failover --rounds 3",
+                "compat streams-failover",
+            ]),
+            // Not beside the clusters: their copies of the mounts would keep a disk that has lost its power.
+            Run(&[
+                "compat faults --rounds 5",
+                "compat full-cluster",
+                "compat crash-groups --rounds 25",
+                "compat crash --rounds 50",
+            ]),
+        ],
+    },
+    Part {
+        name: "moving",
+        when: When::Changed,
+        tools: &[Librdkafka, Kafka, Kafka3, OldKafkas],
+        input: TestBuild,
+        covers: "broker/adoption broker/zookeeper broker/storage broker/coordinator broker/server/src/startup broker/src/cli controller \
+                 compat-tests/src/moving compat-tests/src/zookeeper compat-tests/java",
+        minutes: 45,
+        steps: &[Run(&["compat moving --all", "compat moving --planted", "compat zookeeper"])],
+    },
+    Part {
+        name: "upgrades",
+        when: When::Changed,
+        tools: &[Librdkafka, Kafka],
+        input: TestBuild,
+        covers: "protocol broker/storage broker/partition broker/replica broker/server broker/coordinator controller \
+                 compat-tests/src/upgrade.rs compat-tests/src/reassignments.rs compat-tests/src/testbed",
+        minutes: 25,
+        steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
+    },
+    Part {
+        name: "mirroring",
+        when: When::Changed,
+        tools: &[Librdkafka, Curl, Faults, Kafka, OldKafkas, FranzGo],
+        input: TestBuild,
+        covers: "broker/mirror broker/server/src/mirroring broker/replica broker/storage broker/tools broker/client controller/metadata \
+                 compat-tests/src/mirroring compat-tests/go compat-tests/java",
+        minutes: 30,
+        steps: &[Run(&["compat mirroring --all", "compat mirroring --planted"])],
+    },
+    Part {
+        name: "tiering",
+        when: When::Changed,
+        tools: &[Librdkafka, Kafka, Seaweedfs, Emulators],
+        input: TestBuild,
+        covers: "broker/tier broker/store broker/replica broker/storage compat-tests/src/tiering",
+        minutes: 20,
+        steps: &[Run(&[
+            "compat tiering --all",
+            "compat tiering --all --store azure",
+            "compat tiering --all --store gcs",
+        ])],
+    },
+    Part {
+        name: "schemas",
+        when: When::Changed,
+        tools: &[Librdkafka, Kafka, SchemaClients, FranzGo],
+        input: TestBuild,
+        covers: "broker/schema broker/registry broker/src/monitoring broker/server/src/schemas broker/client broker/http \
+                 compat-tests/src/schemas compat-tests/schemas compat-tests/go compat-tests/javascript compat-tests/python",
+        minutes: 5,
+        steps: &[Run(&["compat schemas --all"])],
+    },
+    Part {
+        name: "kubernetes",
+        when: When::Changed,
+        tools: &[Librdkafka, Kcat, Faults, Kubernetes],
+        input: TestBuild,
+        covers: "docker broker/src broker/config compat-tests/src/kubernetes",
+        minutes: 15,
+        steps: &[Run(&["compat kubernetes --all"])],
+    },
+    Part {
+        name: "kafka-tests",
+        when: When::Changed,
+        tools: &[Librdkafka, KafkaTests, Root],
+        input: TestBuild,
+        covers: "protocol broker/server broker/coordinator broker/share broker/replica broker/config controller/metadata \
+                 compat-tests/kafka-tests",
+        minutes: 35,
+        steps: &[Run(&["xtask kafka-tests"])],
+    },
+    Part {
+        name: "sources",
+        when: When::Changed,
+        tools: &[Librdkafka, Kafka, Kafka3, Actionlint],
+        input: Source,
+        covers: "broker controller protocol compat-tests xtask .github",
+        minutes: 15,
+        steps: &[Call("the documentation, other builds, the workflows and Kafka's definitions", steps::sources)],
+    },
+    Part {
+        name: "search",
+        when: When::Nightly,
+        tools: &[Librdkafka, Faults, Kafka],
+        input: TestBuild,
+        covers: PRODUCT,
+        minutes: 55,
+        steps: &[
+            Run(&[
+                "simulate-nodes --seeds 40 --seed SEED",
+                "simulate-nodes --mirror --seeds 20 --seed SEED",
+                "simulate --seeds 1000 --seed SEED",
+            ]),
+            Run(&["compat cluster-faults --rounds 4", "compat differential", "compat crash --rounds 25"]),
+            Call("the property tests", steps::unit_tests),
+            Run(&["xtask fuzz --seconds 30"]),
+        ],
+    },
+    Part {
+        name: "build-amd64",
+        when: When::Build,
+        tools: &[Librdkafka, Kcat, Compilers],
+        input: Source,
+        covers: PRODUCT,
+        minutes: 70,
+        steps: &[Call("the trained build for amd64", steps::build_amd64)],
+    },
+    Part {
+        name: "build-arm64",
+        when: When::Build,
+        tools: &[Compilers],
+        input: Source,
+        covers: PRODUCT,
+        minutes: 35,
+        steps: &[Call("the build for arm64", steps::build_arm64)],
+    },
+    Part {
+        name: "package",
+        when: When::Release,
+        tools: &[Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Containers, Compilers, Root],
+        input: Release,
+        covers: "broker controller protocol config docker compat-tests/containers xtask/packaging xtask/src/release xtask/src/release.rs \
+                 xtask/src/package.rs",
+        minutes: 30,
+        steps: &[
+            Call("the files of the release", steps::files_of_release),
+            Call("rolling upgrades to the released binary", steps::upgrades),
+            Run(&["compat guides --all"]),
+        ],
+    },
+    Part {
+        name: "arm64",
+        when: When::Release,
+        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf, Compilers],
+        input: Release,
+        covers: PRODUCT,
+        minutes: 45,
+        steps: &[Call("the build for arm64 in an emulator", steps::emulated)],
+    },
+];
+
+pub(crate) const GATE: Part = Part {
+    name: "gate",
+    when: When::Commit,
+    tools: test::TOOLS,
+    input: TestBuild,
+    covers: ".",
+    minutes: 35,
+    steps: &[Call("format and lints", test::lints), Call("the scenarios", test::run)],
+};
