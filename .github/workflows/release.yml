@@ -8,39 +8,45 @@ on:
 permissions: {}
 
 jobs:
-  test:
+  tag:
     runs-on: ubuntu-latest
-    timeout-minutes: 360
+    container: rust:1.95-bookworm
     permissions:
       contents: read
-    # As in gate.yml, which gives the reasons.
-    container:
-      image: rust:1.95-bookworm
-      options: --privileged --init
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          fetch-depth: 0
       - name: Check that the tag is the version in Cargo.toml
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package milena | sed 's/.*[#@]//')"
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # Without it, the build compiles the standard library with unstable options of cargo.
-      - run: rustup target add aarch64-unknown-linux-gnu
-      - run: .ci/run --all
-      - uses: actions/upload-artifact@v4
-        with:
-          name: release
-          path: target/artifacts
-          if-no-files-found: error
+
+  tests:
+    needs: tag
+    permissions:
+      contents: read
+    uses: ./.github/workflows/parts.yml
+    with:
+      kinds: commit,changed
+
+  builds:
+    needs: tag
+    permissions:
+      contents: read
+    uses: ./.github/workflows/parts.yml
+    with:
+      kinds: build
+
+  files:
+    needs: builds
+    permissions:
+      contents: read
+    uses: ./.github/workflows/parts.yml
+    with:
+      kinds: release
 
   # Only this job may write, and it runs no code of the repository.
   publish:
-    needs: test
+    needs: [tests, files]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:

@@ -1,0 +1,86 @@
+# Runs some kinds of parts side by side, as `xtask/src/parts/table.rs` lists them. They need Debian and root:
+# they install packages, mount file systems, and make namespaces.
+name: parts
+
+on:
+  workflow_call:
+    inputs:
+      kinds:
+        description: The argument of `cargo xtask part --list`.
+        type: string
+        required: true
+
+permissions:
+  contents: read
+
+jobs:
+  table:
+    runs-on: ubuntu-latest
+    container: rust:1.95-bookworm
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        env:
+          KINDS: ${{ inputs.kinds }}
+        run: |
+          parts=$(cargo xtask part --list "$KINDS")
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+
+  part:
+    needs: table
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.table.outputs.parts) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: rust:1.95-bookworm
+      # The tests wait for the end of daemons, so the container needs an init process that reaps them.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          # The upgrade tests build earlier commits.
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
+        with:
+          part: ${{ matrix.part }}
+      - if: inputs.kinds == 'release'
+        uses: actions/download-artifact@v4
+        with:
+          pattern: binary-*
+          path: target/cross
+          merge-multiple: true
+      - if: inputs.kinds == 'release'
+        run: |
+          chmod +x target/cross/*/*/dist/milena
+          echo "BINARIES=--amd64 $(echo target/cross/amd64/*/dist/milena) --arm64 $(echo target/cross/arm64/*/dist/milena)" >>"$GITHUB_ENV"
+      - env:
+          PART: ${{ matrix.part }}
+        shell: bash
+        run: |
+          read -ra binaries <<<"${BINARIES:-}"
+          .ci/run part "$PART" "${binaries[@]}"
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: record-${{ matrix.part }}
+          path: xtask/records/${{ matrix.part }}.json
+      - if: inputs.kinds == 'build'
+        uses: actions/upload-artifact@v4
+        with:
+          name: binary-${{ matrix.part }}
+          path: target/cross/*/*/dist/milena
+          if-no-files-found: error
+      - if: matrix.part == 'package'
+        uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: target/artifacts
+          if-no-files-found: error
