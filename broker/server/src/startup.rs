@@ -270,8 +270,7 @@ impl Opened {
             }
             Arc::new(milena_replica::env::blocking(|| Replicas::open(host, settings, directories, now)))
         };
-        if is_replaced {
-            replicas.doubt_all_logs();
+        if is_replaced && replicas.doubt_all_logs() {
             replaced_metadata::forget(&*disk, home)?;
         }
 

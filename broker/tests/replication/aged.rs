@@ -124,7 +124,7 @@ fn a_deleted_key_does_not_return_with_an_older_copy_whose_broker_restarts() {
         cluster.start(leader);
         cluster.until_in_sync(&[3, leader]);
         assert_eq!(cluster.values_of(3, "key"), [], "the whole disk: {is_whole_disk}");
-        until("the doubt ends", || (!cluster.log_dir(3).join("milena-logs.doubted").exists()).then_some(()));
+        until("the doubt ends", || (!cluster.log_dir(3).join("milena-logs.older").exists()).then_some(()));
     }
 }
 

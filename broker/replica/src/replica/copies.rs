@@ -2,8 +2,7 @@
 //! without its log, and the logs of a disk that has returned. The log dir that the metadata names decides, and nothing that may be a
 //! last copy is removed.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use milena_metadata::image::{MetadataImage, PartitionRegistration};
 use milena_metadata::log_report::Loss;
@@ -12,9 +11,8 @@ use milena_storage::log_dir::PartitionDir;
 use milena_storage::planted::{self, Bug};
 use milena_storage::{Reason, ScheduledDeletion};
 
-use super::directories::Doubts;
+use super::Replicas;
 use super::finding::{Found, Key};
-use super::{Partition, Replicas};
 
 impl Replicas {
     /// Takes the only directory of a partition for its log, or the one in the assigned log dir. The others are set aside.
@@ -100,53 +98,22 @@ impl Replicas {
             );
         }
 
-        for log_dir in 0..self.directories.len() {
-            let doubts = if returned.contains(&log_dir) { Doubts::AboutAll } else { self.directories.doubts(log_dir) };
-            let is_doubted = |(topic_id, index): Key| match &doubts {
-                Doubts::None => false,
-                Doubts::About(names) => {
-                    image.topics.by_id(topic_id).is_some_and(|topic| names.contains(&format!("{}-{index}", topic.name)))
-                }
-                Doubts::AboutAll => true,
-            };
-            for (&(topic_id, index), _) in shared().filter(|(key, it)| **it == log_dir && is_doubted(**key)) {
-                // Not `Loss::LogDir`: a partition that is empty on all replicas would wait for a disk.
-                self.losses.add(topic_id, index, Some(Loss::Log));
-            }
-            if doubts != Doubts::None {
-                self.directories.set_doubts(log_dir, &doubts);
-                self.losses.await_none(log_dir);
-            }
+        let is_doubted = |log_dir: &usize| returned.contains(log_dir) || self.directories.is_doubted(*log_dir);
+        let doubted: Vec<usize> = (0..self.directories.len()).filter(is_doubted).collect();
+        for &log_dir in &doubted {
+            self.directories.set_doubted(log_dir, true);
         }
+        for ((topic_id, index), _) in shared().filter(|(_, log_dir)| doubted.contains(log_dir)) {
+            // Not `Loss::LogDir`: a partition that is empty on all replicas would wait for a disk.
+            self.losses.add(*topic_id, *index, Some(Loss::Log));
+        }
+        self.losses.await_none(doubted);
     }
 
-    /// Adds the logs with records and a loss to the notes of their log dirs. The next start could not tell that they are outdated.
-    pub(super) fn note_doubts(&self, partitions: &[Arc<Partition>]) {
-        let mut names: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();
-        for partition in partitions {
-            let is_shared = self.registration(partition).is_some_and(|it| it.replicas.len() > 1);
-            let has_loss = self.losses.contains(partition.topic_id, partition.topic_partition.partition);
-            if is_shared && has_loss && partition.reader().size_in_bytes() > 0 {
-                names.entry(partition.log_dir()).or_default().insert(partition.topic_partition.to_string());
-            }
-        }
-
-        for (log_dir, mut names) in names {
-            match self.directories.doubts(log_dir) {
-                Doubts::AboutAll => continue,
-                Doubts::About(noted) if noted.is_superset(&names) => continue,
-                Doubts::About(noted) => names.extend(noted),
-                Doubts::None => {}
-            }
-            self.directories.set_doubts(log_dir, &Doubts::About(names));
-            self.losses.await_none(log_dir);
-        }
-    }
-
-    /// Removes the notes once all replicas are in sync.
+    /// Removes the notes of [`Replicas::doubt_returned_logs`] once all replicas are in sync.
     pub(super) fn end_doubts(&self) {
         for log_dir in self.losses.take_cleared() {
-            self.directories.set_doubts(log_dir, &Doubts::None);
+            self.directories.set_doubted(log_dir, false);
         }
     }
 

@@ -4,7 +4,6 @@ mod aside;
 mod checkpoints;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -131,23 +130,18 @@ pub struct Directories {
 
 /// In a log dir that has returned, until all replicas of the broker are in sync.
 const DOUBTED: &str = "milena-logs.doubted";
-
-/// The logs of a log dir that may be outdated.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Doubts {
-    None,
-    /// The note has a line with the name of each partition.
-    About(BTreeSet<String>),
-    /// The note is empty.
-    AboutAll,
-}
 /// Wishes that are remembered: anybody may name partitions that will never be.
 const WISHES_MAX: usize = 10_000;
 
 impl Directories {
     /// Takes over opened and formatted log dirs and starts a committer for each. The broker ends with the one of
     /// `metadata_log_dir`.
-    pub fn new(dirs: Vec<FoundDir>, metadata_log_dir: &Path, recovery_threads: usize, env: &Env) -> io::Result<Self> {
+    pub fn new(
+        dirs: Vec<FoundDir>,
+        metadata_log_dir: &Path,
+        recovery_threads: usize,
+        env: &Env,
+    ) -> std::io::Result<Self> {
         let online = Online::new(dirs.iter().filter(|found| found.dir.is_some()).count());
         let all = dirs
             .into_iter()
@@ -175,7 +169,7 @@ impl Directories {
                     dir: RwLock::new(dir),
                 })
             })
-            .collect::<io::Result<_>>()?;
+            .collect::<std::io::Result<_>>()?;
         Ok(Self { all, online, recovery_threads, wishes: Mutex::default(), arriving: Mutex::default() })
     }
 
@@ -372,32 +366,43 @@ impl Directories {
         self.with(log_dir, |dir| dir.promote(copy).inspect_err(|error| self.fail(log_dir, error)).is_ok()) == Some(true)
     }
 
-    /// The note of a log dir that logs there may be outdated. One that cannot be read is about all logs.
-    pub(super) fn doubts(&self, log_dir: usize) -> Doubts {
-        match self.with(log_dir, |dir| dir.disk().read(&dir.path().join(DOUBTED))) {
-            None => Doubts::None,
-            Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => Doubts::None,
-            Some(Ok(bytes)) if !bytes.is_empty() => {
-                Doubts::About(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
-            }
-            Some(_) => Doubts::AboutAll,
-        }
+    /// Whether a log dir has the note that its logs may be outdated.
+    pub fn is_doubted(&self, log_dir: usize) -> bool {
+        self.with(log_dir, |dir| dir.disk().exists(&dir.path().join(DOUBTED)).unwrap_or(true)) == Some(true)
     }
 
     /// Writes or removes that note. Without it, only this run of the broker knows.
-    pub(super) fn set_doubts(&self, log_dir: usize, doubts: &Doubts) {
-        self.all[log_dir].is_doubted.store(*doubts == Doubts::AboutAll, Ordering::Relaxed);
+    pub fn set_doubted(&self, log_dir: usize, is_doubted: bool) {
+        self.all[log_dir].is_doubted.store(is_doubted, Ordering::Relaxed);
         self.with(log_dir, |dir| {
             let (disk, note) = (&**dir.disk(), dir.path().join(DOUBTED));
-            let changed = match doubts {
-                Doubts::None => disk.remove_file(&note),
-                Doubts::About(names) => disk.replace(&note, Vec::from_iter(names.clone()).join("\n").as_bytes()),
-                Doubts::AboutAll => disk.replace(&note, b""),
-            };
+            let changed = if is_doubted { disk.replace(&note, b"") } else { disk.remove_file(&note) };
             if let Err(error) = changed {
                 tracing::warn!(target: "kafka.log.LogManager", "cannot change {}: {error}", note.display());
             }
         });
+    }
+
+    /// The text of a small file in a log dir; `None` if it has none.
+    pub(super) fn read_note(&self, log_dir: usize, name: &str) -> Option<String> {
+        let bytes = self.with(log_dir, |dir| dir.disk().read(&dir.path().join(name)))?.ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Replaces that file, or removes it if `text` is empty. Returns whether that has worked.
+    pub(super) fn write_note(&self, log_dir: usize, name: &str, text: &str) -> bool {
+        let write = |dir: &LogDir| {
+            let (disk, note) = (&**dir.disk(), dir.path().join(name));
+            let changed = if text.is_empty() { disk.remove_file(&note) } else { disk.replace(&note, text.as_bytes()) };
+            let failure =
+                changed.err().filter(|error| !text.is_empty() || error.kind() != std::io::ErrorKind::NotFound);
+            failure
+                .inspect(
+                    |error| tracing::warn!(target: "kafka.log.LogManager", "cannot change {}: {error}", note.display()),
+                )
+                .is_none()
+        };
+        self.with(log_dir, write) == Some(true)
     }
 
     /// The offset below which a log that was not opened yet was on stable storage; 0 if the checkpoint does not list it.

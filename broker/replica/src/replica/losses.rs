@@ -1,6 +1,6 @@
 //! Replicas that the start found without their records, and the reports of logs that the controller needs for an election.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_metadata::log_report::{LogReport, LogTail, Loss};
@@ -10,9 +10,9 @@ use milena_protocol::TopicPartition;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use super::Replicas;
 use super::missing::Others;
 use super::unreported::Scope;
-use super::{Partition, Replicas};
 
 /// The replicas whose logs were missing or too short or are in doubt, until they are in sync again. By topic id and index.
 ///
@@ -21,7 +21,7 @@ use super::{Partition, Replicas};
 pub(super) struct Losses {
     replicas: Mutex<BTreeMap<(Uuid, i32), Option<Loss>>>,
     /// The log dirs that have a note of them.
-    noted_in: Mutex<BTreeSet<usize>>,
+    noted_in: Mutex<Vec<usize>>,
 }
 
 impl Losses {
@@ -29,7 +29,7 @@ impl Losses {
         self.replicas.lock().insert((topic_id, index), loss);
     }
 
-    pub(super) fn remove(&self, topic_id: Uuid, index: i32) {
+    fn remove(&self, topic_id: Uuid, index: i32) {
         self.replicas.lock().remove(&(topic_id, index));
     }
 
@@ -37,14 +37,14 @@ impl Losses {
         self.replicas.lock().contains_key(&(topic_id, index))
     }
 
-    /// This log dir has a note until no loss is left.
-    pub(super) fn await_none(&self, log_dir: usize) {
-        self.noted_in.lock().insert(log_dir);
+    /// These log dirs have a note until no loss is left.
+    pub(super) fn await_none(&self, log_dirs: Vec<usize>) {
+        *self.noted_in.lock() = log_dirs;
     }
 
     /// The log dirs whose note can go now.
-    pub(super) fn take_cleared(&self) -> BTreeSet<usize> {
-        if self.replicas.lock().is_empty() { std::mem::take(&mut *self.noted_in.lock()) } else { BTreeSet::new() }
+    pub(super) fn take_cleared(&self) -> Vec<usize> {
+        if self.replicas.lock().is_empty() { std::mem::take(&mut *self.noted_in.lock()) } else { Vec::new() }
     }
 
     fn get(&self, topic_id: Uuid, index: i32) -> Option<Loss> {
@@ -54,28 +54,20 @@ impl Losses {
 
 impl Replicas {
     /// Reports a loss for every shared log, after the metadata was replaced. The last leader that it names may have missed later
-    /// records, so the election must not measure the other logs by that one's.
-    pub fn doubt_all_logs(&self) {
+    /// records, so the election must not measure the other logs by that one's. Returns whether the next start will know these logs, too.
+    pub fn doubt_all_logs(&self) -> bool {
         for partition in self.all() {
             if self.registration(&partition).is_some_and(|registration| registration.replicas.len() > 1) {
                 self.losses.add(partition.topic_id, partition.topic_partition.partition, Some(Loss::Metadata));
             }
         }
-        self.doubt_logs_with_losses(&self.all());
+        self.doubt_older_logs(&self.all())
     }
 
-    /// Tells each replica with a loss that its log may be an older copy. A deleted key would otherwise return in a compacted one.
-    /// The doubt outlasts a restart.
-    pub(super) fn doubt_logs_with_losses(&self, partitions: &[Arc<Partition>]) {
-        self.note_doubts(partitions);
-        for partition in partitions {
-            let is_trusted = |it: &PartitionRegistration| it.isr.iter().chain(&it.elr).any(|id| *id == self.host.id);
-            if self.losses.contains(partition.topic_id, partition.topic_partition.partition)
-                && self.registration(partition).is_some_and(|registration| !is_trusted(&registration))
-            {
-                partition.doubt();
-            }
-        }
+    /// A replica is in sync, or has left this broker.
+    pub(super) fn end_loss(&self, topic_id: Uuid, index: i32) {
+        self.losses.remove(topic_id, index);
+        self.older_logs.remove((topic_id, index));
     }
 
     /// Whether a replica whose log is missing gets an empty one now: it copies from others, or the controller has elected it

@@ -19,6 +19,7 @@ pub mod in_sync_changes;
 mod losses;
 mod missing;
 pub mod moves;
+mod older_logs;
 mod opening;
 mod parallel;
 pub mod partition;
@@ -49,6 +50,7 @@ use directories::Directories;
 use host::Host;
 use losses::Losses;
 use moves::Moves;
+use older_logs::OlderLogs;
 use parallel::{in_parallel, side_by_side};
 use partition::{Partition, Refusal, mirror_phase};
 
@@ -108,6 +110,7 @@ pub struct Replicas {
     deletions: Deletions,
     moves: Moves,
     losses: Losses,
+    older_logs: OlderLogs,
     /// What a disk that is full or hangs could not take: to be opened in the log dir where it lies, or to be created.
     waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
     /// Log dirs whose checkpoints may list partitions that are gone.
@@ -133,6 +136,7 @@ impl Replicas {
             deletions: Deletions::default(),
             moves: Moves::default(),
             losses: Losses::default(),
+            older_logs: OlderLogs::default(),
             waiting_for_room: Mutex::default(),
             outdated: Mutex::default(),
             leaving: Mutex::default(),
@@ -336,7 +340,7 @@ impl Replicas {
             let Some(registration) = topic.partitions.get(index) else { return };
             let id = self.host.id;
             if !registration.replicas.contains(&id) {
-                self.losses.remove(topic.id, *index);
+                self.end_loss(topic.id, *index);
                 gone.lock().extend(known.get(index).cloned());
                 return;
             }
@@ -356,8 +360,9 @@ impl Replicas {
                 },
             };
             if registration.has_leader() && registration.isr.contains(&id) {
-                self.losses.remove(topic.id, *index);
+                self.end_loss(topic.id, *index);
             }
+            self.tell_older_log(&partition, registration);
             if !known.contains_key(index) {
                 lead_or_follow(&partition, registration, image);
             } else if partition.offer_metadata(registration, image) {
@@ -366,6 +371,7 @@ impl Replicas {
         };
         in_parallel(indexes, follow_one);
         self.end_doubts();
+        self.end_older_logs();
         let opened = opened.into_inner();
         if !opened.is_empty() {
             self.take_in(topic.id, opened);

@@ -51,7 +51,8 @@ impl Replicas {
                 lead_or_follow(partition, registration, &image);
             }
         });
-        self.doubt_logs_with_losses(&opened);
+        self.read_older_logs();
+        self.doubt_older_logs(&opened);
         self.host.following.wake();
         let mut topics: HashMap<Uuid, BTreeMap<i32, Arc<Partition>>> = HashMap::new();
         for partition in opened {
@@ -103,7 +104,7 @@ impl Replicas {
             let Some(partition) = opened else { continue };
             self.waiting_for_room.lock().remove(&key);
             lead_or_follow(&partition, registration, &image);
-            self.doubt_logs_with_losses(std::slice::from_ref(&partition));
+            self.doubt_older_logs(std::slice::from_ref(&partition));
             self.take_in(topic_id, BTreeMap::from([(index, partition)]));
         }
         self.host.following.wake();

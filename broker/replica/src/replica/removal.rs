@@ -14,7 +14,7 @@ use super::{Replicas, strays};
 impl Replicas {
     /// Gives up a topic's partitions and renames their directories, many at once.
     pub(super) async fn delete(self: &Arc<Self>, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
-        topic.partitions.keys().for_each(|index| self.losses.remove(topic.id, *index));
+        topic.partitions.keys().for_each(|index| self.end_loss(topic.id, *index));
         let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
         self.remove(image, partitions.values().map(Arc::clone).collect(), Reason::TopicDeleted, now).await;
     }
