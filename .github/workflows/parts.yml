@@ -65,6 +65,7 @@ jobs:
           PART: ${{ matrix.part }}
         shell: bash
         run: |
+          rm -f "xtask/records/$PART.json"
           read -ra binaries <<<"${BINARIES:-}"
           .ci/run part "$PART" "${binaries[@]}"
       - if: always()

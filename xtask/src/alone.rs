@@ -154,7 +154,7 @@ pub(crate) fn moving(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
 
 /// All cases of mirrors, or some of them.
 pub(crate) fn mirroring(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
-    Tools::install(&[Tool::Librdkafka, Tool::Curl, Tool::Kafka, Tool::OldKafkas, Tool::FranzGo])?;
+    Tools::install(&[Tool::Librdkafka, Tool::Curl, Tool::Kafka, Tool::Kafka3, Tool::OldKafkas, Tool::FranzGo])?;
     let mut arguments = vec!["mirroring", if is_planted { "--planted" } else { "--all" }];
     arguments.extend(option("--only", only));
     compat_alone(&arguments)

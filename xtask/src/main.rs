@@ -260,11 +260,7 @@ fn main() -> ExitCode {
         Task::Test { .. } => Ok(parts::run_gate()),
         Task::Part(options) => parts::run_chosen(&options),
         Task::Status => parts::status(),
-        Task::Tools { names } if names.is_empty() => {
-            // It says what is missing, as without micromamba.
-            Tools::at_default().install_possible(&Tool::usual());
-            Ok(true)
-        }
+        Task::Tools { names } if names.is_empty() => Tools::install(&Tool::usual()).map(|_| true),
         Task::Tools { names } => Tools::install(&names).map(|_| true),
         Task::Package { binary, architecture } => alone::package(binary, architecture),
         Task::Release(options) => release::run_task(&options),

@@ -31,7 +31,7 @@ pub(crate) struct Part {
     when: When,
     pub(crate) tools: &'static [Tool],
     pub(crate) input: Input,
-    /// Folders and files, with spaces between them.
+    /// The beginnings of the paths that it covers, with spaces between them.
     covers: &'static str,
     /// About how long it takes on two cores once its input is built.
     minutes: u32,
@@ -105,6 +105,9 @@ pub(crate) fn run_chosen(options: &Options) -> Outcome<bool> {
             chosen.push(part);
         }
     }
+    if options.seed.is_some() && chosen.iter().any(|part| part.when != When::Nightly) {
+        return Err("only the search takes --seed".into());
+    }
     run_and_record(&chosen, options.seed, &options.binaries)
 }
 
@@ -161,6 +164,10 @@ fn run_and_record(parts: &[&Part], seed: Option<u64>, binaries: &Binaries) -> Ou
 }
 
 impl Part {
+    fn covered(&self) -> impl Iterator<Item = &'static str> {
+        self.covers.split(' ').chain(table::COVERED_BY_ALL.split(' '))
+    }
+
     /// Every error becomes a failed test.
     fn run(&self, seed: u64, binaries: &Binaries) -> Gate {
         let mut gate = Gate::default();
@@ -211,13 +218,13 @@ impl Step {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shell::workspace;
 
     /// A renamed folder would otherwise leave its part unnoticed.
     #[test]
-    fn every_covered_path_exists() {
-        let paths = PARTS.iter().flat_map(|part| part.covers.split(' ')).chain(table::COVERED_BY_ALL.split(' '));
-        assert_eq!(paths.filter(|path| !workspace().join(path).exists()).collect::<Vec<_>>(), [""; 0]);
+    fn every_covered_path_has_a_file() {
+        let files = record::files().unwrap();
+        let paths = PARTS.iter().flat_map(Part::covered);
+        assert_eq!(paths.filter(|path| !files.iter().any(|file| file.starts_with(path))).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]

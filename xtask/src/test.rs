@@ -14,7 +14,7 @@ use crate::{
     tools::{
         Tool::{
             self, CargoDeny, Curl, Faults, Kafka, KafkaTests, Kcat, Librdkafka, Linters, Root, SchemaClients,
-            Shellcheck,
+            Shellcheck, Shm,
         },
         Tools,
     },
@@ -22,7 +22,7 @@ use crate::{
 };
 
 pub(crate) const TOOLS: &[Tool] =
-    &[Librdkafka, Kcat, Curl, Faults, Shellcheck, Root, Kafka, KafkaTests, CargoDeny, SchemaClients, Linters];
+    &[Librdkafka, Kcat, Curl, Faults, Shellcheck, Root, Shm, Kafka, KafkaTests, CargoDeny, SchemaClients, Linters];
 
 /// A command line of one of our programs, and the tools without which it is skipped. A suite that lacks root says so itself.
 type Line = (&'static str, &'static [Tool]);
@@ -35,7 +35,7 @@ const OTHER_CLIENTS: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,c
 
 const CLUSTERS: [Line; 3] = [
     ("compat cluster-faults --rounds 4 --faults 1", &[Librdkafka, Kafka]),
-    ("compat guides", WITH_CLIENTS),
+    ("compat guides", &[Librdkafka, Kafka, Kcat, Curl]),
     ("compat reassignments --rounds 4", &[Librdkafka]),
 ];
 /// Not beside [`CLUSTERS`]: their copies of the mounts would keep a disk that has lost its power.

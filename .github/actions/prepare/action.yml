@@ -19,11 +19,14 @@ runs:
     # Without it, the build for arm64 compiles the standard library with unstable options of cargo.
     - run: rustup target add aarch64-unknown-linux-gnu
       shell: bash
+    # All parts have the same third-party crates.
     - uses: actions/cache@v4
       with:
-        key: ${{ inputs.part }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'xtask/src/tools.rs', 'xtask/src/tools/*.rs') }}
+        key: crates-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
         path: |
           /usr/local/cargo/registry
           target/debug
-          target/earlier
-          target/tools
+    - uses: actions/cache@v4
+      with:
+        key: tools-${{ inputs.part }}-${{ hashFiles('xtask/src/tools.rs', 'xtask/src/tools/*.rs') }}
+        path: target/tools

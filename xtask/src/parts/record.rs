@@ -1,6 +1,7 @@
 //! The newest run of each part, in `xtask/records`. A record names the files by their content, so it outlasts a rebase.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
     process::Command,
@@ -9,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{Input, Part, table::COVERED_BY_ALL};
+use super::{Input, Part};
 use crate::{
     gate::Gate,
     release::Binaries,
@@ -110,17 +111,16 @@ fn path(part: &Part) -> PathBuf {
     workspace().join(RECORDS).join(part.name).with_extension("json")
 }
 
-/// Files that are not committed yet count too.
-fn fingerprint(part: &Part) -> Outcome<String> {
-    let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard", "--"];
-    let files =
-        git(&list.into_iter().chain(part.covers.split(' ')).chain(COVERED_BY_ALL.split(' ')).collect::<Vec<_>>())?;
-    let mut files: Vec<&str> = files.split('\0').filter(|file| counts(file)).collect();
-    files.sort_unstable();
+/// The files of the workspace in their order, also those that are not committed yet.
+pub(super) fn files() -> Outcome<BTreeSet<String>> {
+    let files = git(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
+    Ok(files.split('\0').filter(|file| counts(file)).map(str::to_owned).collect())
+}
 
+fn fingerprint(part: &Part) -> Outcome<String> {
     let mut hash = Xxh3::new();
     part.steps.iter().for_each(|step| hash.update(step.title().as_bytes()));
-    for file in files {
+    for file in files()?.iter().filter(|file| part.covered().any(|path| file.starts_with(path))) {
         // Git still lists a file that was removed.
         let Ok(bytes) = fs::read(workspace().join(file)) else { continue };
         hash.update(format!("\0{file}\0{}\0", bytes.len()).as_bytes());

@@ -45,12 +45,12 @@ pub(super) fn sources(gate: &mut Gate, _: &mut Setup) -> Outcome {
     release::check_workflows(gate);
     let lints = cargo(["clippy", "--package=milena-container-tests", "--all-features", "--", "-D", "warnings"]);
     let mut fuzz = cargo(["clippy", "--locked", "--manifest-path=broker/fuzz/Cargo.toml", "--all-features"]);
-    fuzz.arg("--target-dir=target/fuzz");
+    fuzz.args(["--target-dir=target/fuzz", "--", "-D", "warnings"]);
 
     let others = [
         job("every difference from Kafka's definitions has a reason", xtask(&["kafka-diff"])),
         job("lints of the tests with Testcontainers", lints),
-        job("check of broker/fuzz", fuzz),
+        job("lints of broker/fuzz", fuzz),
     ];
     gate.checks_side_by_side(others.into_iter().chain(lints_and_documentation()).collect(), 1, |_, _| true);
     Ok(())

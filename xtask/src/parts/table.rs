@@ -11,12 +11,12 @@ use crate::{
     tools::Tool::{
         Actionlint, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3, KafkaTests, Kcat,
         Kerberos, Kubernetes, Librdkafka, OldKafkas, Prometheus, Release as Compilers, Root, SchemaClients, Seaweedfs,
-        Telegraf, Time,
+        Shm, Telegraf, Time,
     },
 };
 
 /// Every part covers these, too.
-pub(super) const COVERED_BY_ALL: &str = "Cargo.toml Cargo.lock .cargo .ci";
+pub(super) const COVERED_BY_ALL: &str = "Cargo.toml Cargo.lock .cargo .ci xtask/src/tools";
 
 const PRODUCT: &str = "broker controller protocol config";
 
@@ -39,11 +39,11 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[
             Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Chromium, Prometheus, Kerberos, Root,
-            Time,
+            Shm, Time,
         ],
         input: TestBuild,
-        covers: "broker/src broker/console broker/doctor broker/metrics broker/http broker/client broker/tools broker/rebalance \
-                 broker/sasl broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c",
+        covers: "protocol/src/schema broker/server broker/src broker/console broker/doctor broker/metrics broker/http broker/client broker/tools broker/rebalance \
+                 broker/sasl broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/",
         minutes: 20,
         steps: &[Call("the tests that `cargo test` ignores", steps::ignored_tests), Run(&["compat guides --all"])],
     },
@@ -53,8 +53,9 @@ pub(crate) const PARTS: &[Part] = &[
         tools: &[Librdkafka, Faults, Kafka],
         input: TestBuild,
         covers: "broker/storage broker/partition broker/replica broker/server broker/coordinator broker/share controller \
-                 compat-tests/src/testbed compat-tests/src/cluster_faults compat-tests/src/faults compat-tests/src/crash_groups \
-                 compat-tests/src/soak",
+                 compat-tests/src/testbed compat-tests/src/cluster_faults compat-tests/src/faults compat-tests/src/crash \
+                 compat-tests/src/soak compat-tests/src/copiers compat-tests/src/distant compat-tests/src/full_cluster \
+                 compat-tests/src/reassignments compat-tests/src/share_failover compat-tests/src/streams_failover",
         minutes: 30,
         steps: &[
             Run(&[
@@ -84,7 +85,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Kafka3, OldKafkas],
         input: TestBuild,
-        covers: "broker/adoption broker/zookeeper broker/storage broker/coordinator broker/server/src/startup broker/src/cli controller \
+        covers: "broker/adoption broker/zookeeper broker/storage broker/coordinator broker/server broker/src/cli controller \
                  compat-tests/src/moving compat-tests/src/zookeeper compat-tests/java",
         minutes: 45,
         steps: &[Run(&["compat moving --all", "compat moving --planted", "compat zookeeper"])],
@@ -95,16 +96,16 @@ pub(crate) const PARTS: &[Part] = &[
         tools: &[Librdkafka, Kafka],
         input: TestBuild,
         covers: "protocol broker/storage broker/partition broker/replica broker/server broker/coordinator controller \
-                 compat-tests/src/upgrade.rs compat-tests/src/reassignments.rs compat-tests/src/testbed",
+                 xtask/src/alone compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
         minutes: 25,
         steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
     },
     Part {
         name: "mirroring",
         when: When::Changed,
-        tools: &[Librdkafka, Curl, Faults, Kafka, OldKafkas, FranzGo],
+        tools: &[Librdkafka, Curl, Faults, Kafka, Kafka3, OldKafkas, FranzGo],
         input: TestBuild,
-        covers: "broker/mirror broker/server/src/mirroring broker/replica broker/storage broker/tools broker/client controller/metadata \
+        covers: "broker/mirror broker/server/src/mirror broker/replica broker/storage broker/tools broker/client controller/metadata \
                  compat-tests/src/mirroring compat-tests/go compat-tests/java",
         minutes: 30,
         steps: &[Run(&["compat mirroring --all", "compat mirroring --planted"])],
@@ -127,7 +128,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, SchemaClients, FranzGo],
         input: TestBuild,
-        covers: "broker/schema broker/registry broker/src/monitoring broker/server/src/schemas broker/client broker/http \
+        covers: "broker/schema broker/registry broker/src/monitoring broker/server/src/schema broker/client broker/http \
                  compat-tests/src/schemas compat-tests/schemas compat-tests/go compat-tests/javascript compat-tests/python",
         minutes: 5,
         steps: &[Run(&["compat schemas --all"])],
@@ -163,7 +164,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "search",
         when: When::Nightly,
-        tools: &[Librdkafka, Faults, Kafka],
+        tools: &[Librdkafka, Faults, Kafka, Seaweedfs],
         input: TestBuild,
         covers: PRODUCT,
         minutes: 55,
@@ -173,7 +174,16 @@ pub(crate) const PARTS: &[Part] = &[
                 "simulate-nodes --mirror --seeds 20 --seed SEED",
                 "simulate --seeds 1000 --seed SEED",
             ]),
-            Run(&["compat cluster-faults --rounds 4", "compat differential", "compat crash --rounds 25"]),
+            Run(&[
+                "compat cluster-faults --rounds 2",
+                "compat cluster-faults --tiered --groups --rounds 2",
+                "compat cluster-faults --tables --rounds 1",
+                "compat tiering",
+                "compat moving --only stale-and-interrupted",
+                "compat copiers --reassignments 12",
+                "compat differential",
+            ]),
+            Run(&["compat faults --rounds 5", "compat crash-groups --rounds 25", "compat crash --rounds 50"]),
             Call("the property tests", steps::unit_tests),
             Run(&["xtask fuzz --seconds 30"]),
         ],
@@ -201,8 +211,8 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Release,
         tools: &[Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Containers, Compilers, Root],
         input: Release,
-        covers: "broker controller protocol config docker compat-tests/containers xtask/packaging xtask/src/release xtask/src/release.rs \
-                 xtask/src/package.rs",
+        covers: "broker controller protocol config docker compat-tests/containers xtask/packaging xtask/src/release \
+                 xtask/src/package",
         minutes: 30,
         steps: &[
             Call("the files of the release", steps::files_of_release),
@@ -226,7 +236,7 @@ pub(crate) const GATE: Part = Part {
     when: When::Commit,
     tools: test::TOOLS,
     input: TestBuild,
-    covers: ".",
+    covers: "",
     minutes: 35,
     steps: &[Call("format and lints", test::lints), Call("the scenarios", test::run)],
 };

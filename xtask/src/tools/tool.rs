@@ -23,6 +23,7 @@ pub(crate) enum Tool {
     /// What the build of librdkafka needs, and with it that of `compat`.
     Librdkafka,
     Kcat,
+    /// With `openssl`.
     Curl,
     /// The programs that break disks and networks.
     Faults,
@@ -69,13 +70,17 @@ const VENV: DebianPackage = package(&["python3", "python3-venv"], || runs(PYTHON
 const NPM: DebianPackage = package(&["npm"], || is_installed("npm"));
 const GO: DebianPackage = package(&["golang-go"], || is_installed("go"));
 const CURL: DebianPackage = package(&["curl"], || is_installed("curl"));
+const OPENSSL: DebianPackage = package(&["openssl"], || is_installed("openssl"));
 const IP: DebianPackage = package(&["iproute2"], || is_installed("ip"));
 
 impl Tool {
-    /// What `cargo xtask tools` installs if it is given no names. The others take long, and serve one command each.
+    /// What `cargo xtask tools` installs if it is given no names. The others take long, or need micromamba.
     pub(crate) fn usual() -> Vec<Self> {
         let rare = [Self::Root, Self::OldKafkas, Self::FranzGo, Self::Emulators, Self::Containers, Self::Release];
-        Self::value_variants().iter().copied().filter(|tool| !rare.contains(tool)).collect()
+        let of_conda_forge = [Self::Kubernetes, Self::Seaweedfs, Self::Actionlint];
+        let is_left_out =
+            |tool: &Self| rare.contains(tool) || of_conda_forge.contains(tool) && !is_installed("micromamba");
+        Self::value_variants().iter().copied().filter(|tool| !is_left_out(tool)).collect()
     }
 
     pub(crate) fn name(self) -> String {
@@ -99,7 +104,8 @@ impl Tool {
                 package(&["zlib1g-dev"], || Path::new("/usr/include/zlib.h").exists()),
             ],
             Self::Kcat => vec![package(&["kcat"], || is_installed("kcat"))],
-            Self::Curl | Self::Seaweedfs => vec![CURL],
+            Self::Curl => vec![CURL, OPENSSL],
+            Self::Seaweedfs => vec![CURL],
             Self::Faults => vec![
                 package(&["strace"], || is_installed("strace")),
                 package(&["e2fsprogs"], || is_installed("mkfs.ext4")),
@@ -120,7 +126,7 @@ impl Tool {
                 package(&["libsasl2-modules-gssapi-mit"], || has_file("/usr/lib", "sasl2/libgssapiv2.so")),
                 package(&["python3-gssapi"], || has_file("/usr/lib", "dist-packages/gssapi")),
             ],
-            Self::Kubernetes => vec![package(&["openssl"], || is_installed("openssl")), CURL, IP],
+            Self::Kubernetes => vec![OPENSSL, CURL, IP],
             Self::Emulators => vec![NPM, GO, CURL],
             Self::Shellcheck => vec![package(&["shellcheck"], || is_installed("shellcheck"))],
             Self::Linters | Self::Containers => [&JAVA[..], &[VENV, NPM, GO]].concat(),
