@@ -112,7 +112,13 @@ pub(super) async fn register(
     let (mut began, mut is_duplicate) = (Instant::now(), false);
     loop {
         let deadline = began + config.quorum.registration_timeout;
-        match controller.submit((4, request.clone()), deadline).await {
+        let call = (4, request.clone());
+        let submitted = if planted::is(Bug::ActBeforeRegistration) {
+            controller.ask(call, deadline).await
+        } else {
+            controller.submit(call, deadline).await
+        };
+        match submitted {
             Ok(submitted) => match ResponseError::try_from_code(submitted.response.error_code) {
                 None => return Ok(submitted.response.broker_epoch),
                 // As in Kafka: it may be this broker before its restart, until its session is over.
