@@ -67,7 +67,7 @@ const BARE_CALLS: [&str; 9] = [
 const WITHOUT_REASON: [(&str, usize, &str); 19] = [
     ("replica/src/remote.rs", 1, "objects; it takes a reason"),
     ("replica/src/remote/chunk.rs", 1, "the cache"),
-    ("replica/src/replica/directories.rs", 1, "a note"),
+    ("replica/src/replica/directories.rs", 2, "notes"),
     ("server/src/bootstrap_records.rs", 1, "the empty directory of a snapshot that it has moved"),
     ("server/src/kafka_guard.rs", 1, "notes of an adoption or a release"),
     ("server/src/replaced_metadata.rs", 1, "a note"),
