@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, sync::Mutex};
 
 use serde_json::Value;
 
@@ -36,6 +36,9 @@ const ON_MILENA_ONLY: &str = "W20 W40 W40/java W41 W42 W42/10000 W45/lz4 W45/zst
 
 /// Runs the benchmark. Returns its output, and the rows of its JSON file.
 fn smoke_run(options: &[&str]) -> (String, Vec<Value>) {
+    // All runs have their brokers in the same folder.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock();
     let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(["bench", "--quick"]).args(options).output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
