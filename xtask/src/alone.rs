@@ -17,7 +17,7 @@ use crate::{
     tools::{Tool, Tools},
 };
 
-/// The commit of the last release, the oldest one that has clusters, and the first one with mirrors and schemas.
+/// The tests upgrade from these commits: the last release, the first with clusters, and the first with mirrors.
 pub(crate) const UPGRADES_FROM: [&str; 3] = ["c856783", "79ed68f", "35d4fab1"];
 
 /// What the tests of the image and of the package need.
@@ -186,7 +186,7 @@ pub(crate) fn faults(only: Option<&str>, seed: Option<u64>, rounds: u32) -> Outc
     compat_alone(&arguments)
 }
 
-/// Whether the suite notices the planted bugs, or some of them.
+/// Checks that the tests notice each planted bug whose name contains `only`.
 pub(crate) fn planted(only: Option<&str>) -> Outcome<bool> {
     let mut arguments = vec!["planted"];
     arguments.extend(option("--only", only));

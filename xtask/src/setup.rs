@@ -59,7 +59,7 @@ impl Setup {
         Ok(setup)
     }
 
-    /// The command of a build. It leaves `compat` out if librdkafka cannot be built.
+    /// Returns the command that builds the workspace. It leaves `compat` out if librdkafka cannot be built.
     pub(crate) fn build(&self, arguments: &[&str]) -> Command {
         let mut build = Built::command(arguments);
         build.args(self.missing.among(&[Tool::Librdkafka]).map(|_| "--exclude=milena-compat-tests"));
@@ -72,7 +72,7 @@ impl Setup {
         Ok(())
     }
 
-    /// The command of a line that begins with one of our programs.
+    /// Builds a command from a line such as `compat run`. Its first word names a program of the workspace.
     pub(crate) fn command(&self, line: &str) -> Outcome<Command> {
         let line = line.replace("SEED", &self.seed.to_string());
         let mut words = line.split(' ');
@@ -85,7 +85,7 @@ impl Setup {
         Ok(job(&line.replace("SEED", &self.seed.to_string()), self.command(line)?))
     }
 
-    /// A command with the variables that name the broker, the tools and the seed.
+    /// Returns a command for `program`, with variables that name the broker, the tools and the seed.
     pub(crate) fn command_of(&self, program: &Path) -> Outcome<Command> {
         let broker = match (&self.release, env::var_os("MILENA_BIN")) {
             (Some([amd64, _]), _) => amd64.clone(),
@@ -98,7 +98,7 @@ impl Setup {
     }
 }
 
-/// The command of a test program that tests this broker.
+/// Returns a command that runs a test program against `broker`.
 pub(crate) fn with_broker(program: &Path, broker: &Path) -> Command {
     let mut command = Command::new(program);
     command.current_dir(workspace()).env("MILENA_TOOLS", Tools::at_default().dir()).env("MILENA_BIN", broker);

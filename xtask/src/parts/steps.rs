@@ -13,7 +13,7 @@ use crate::{
     unit_tests::{self, Choice},
 };
 
-/// Those that name tools, also the ones that the gate runs.
+/// Runs every ignored test, including those that the gate runs.
 pub(super) fn ignored_tests(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     setup.build_tests()?;
     unit_tests::run(gate, setup, Choice::Ignored)
@@ -39,7 +39,7 @@ pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     Ok(())
 }
 
-/// The code that the gate does not compile, and what is compared with Kafka's jars.
+/// Checks the code that the gate does not compile, and compares our definitions with Kafka's jars.
 #[expect(clippy::unnecessary_wraps, reason = "all steps have one type")]
 pub(super) fn sources(gate: &mut Gate, _: &mut Setup) -> Outcome {
     release::check_workflows(gate);
