@@ -18,7 +18,8 @@ use crate::{
 };
 
 /// The tests upgrade from these commits: the last release, the first with clusters, and the first with mirrors.
-pub(crate) const UPGRADES_FROM: [&str; 3] = ["c856783", "79ed68f", "35d4fab1"];
+pub(crate) const UPGRADES_FROM: [&str; 3] = ["c856783", "79ed68f", FIRST_WITH_MIRRORS];
+pub(crate) const FIRST_WITH_MIRRORS: &str = "35d4fab1";
 
 /// What the tests of the image and of the package need.
 pub(crate) const FOR_CONTAINERS: &[Tool] = &[Tool::Kcat, Tool::Kafka, Tool::Kafka3, Tool::Clients, Tool::Containers];

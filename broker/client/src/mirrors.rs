@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 pub use milena_mirror::api::*;
+pub use milena_mirror::comparison::{Subject, Unseen};
 
 use crate::client::{Client, Error, OwnRequest};
 
@@ -37,6 +38,7 @@ impl Client {
             let message = format!("Broker {broker} does not report its partitions and groups: {error}");
             for mirror in &mut mirrors {
                 mirror.troubles.push(Trouble { topic: None, group: None, message: message.clone() });
+                mirror.group_list = Some(Comparison::NotSeen(message.clone()));
             }
         }
         Ok(mirrors)
@@ -110,6 +112,10 @@ fn merge_mirror(mut views: Vec<Mirror>) -> Option<Mirror> {
         mirror.troubles.extend(view.troubles);
         mirror.groups.extend(view.groups);
         mirror.missing_users.extend(view.missing_users);
+        mirror.diverged.extend(view.diverged);
+        mirror.group_list = mirror.group_list.max(view.group_list);
+        mirror.acls = mirror.acls.max(view.acls);
+        mirror.sets_aside &= view.sets_aside;
     }
 
     mirror.topics = grouped(mirror.topics, |topic| topic.name.clone()).into_iter().filter_map(merge_topic).collect();
@@ -117,6 +123,8 @@ fn merge_mirror(mut views: Vec<Mirror>) -> Option<Mirror> {
     mirror.troubles.dedup();
     mirror.groups.sort_by_key(|group| (group.name.clone(), group.age_ms));
     mirror.groups.dedup_by(|older, newer| older.name == newer.name);
+    mirror.diverged.sort_by(|one, other| one.topic.cmp(&other.topic));
+    mirror.diverged.dedup_by(|one, other| one.topic == other.topic);
     mirror.missing_users.sort();
     mirror.missing_users.dedup();
     Some(mirror)
@@ -126,15 +134,18 @@ fn merge_mirror(mut views: Vec<Mirror>) -> Option<Mirror> {
 fn merge_topic(mut views: Vec<Topic>) -> Option<Topic> {
     let partitions: Vec<Partition> = views.iter_mut().flat_map(|view| std::mem::take(&mut view.partitions)).collect();
     let partitions = grouped(partitions, |partition| partition.index).into_iter().filter_map(merge_partition).collect();
+    let configs = views.iter().filter_map(|view| view.configs.clone()).max();
+    let source_registry = views.iter().find_map(|view| view.source_registry.clone());
     let topic = grouped(views, |view| (view.state, view.is_ending)).into_iter().max_by_key(Vec::len)?.pop()?;
-    Some(Topic { partitions, ..topic })
+    Some(Topic { partitions, configs, source_registry, ..topic })
 }
 
 /// If a former leader also reports its progress, the higher end counts.
 fn merge_partition(views: Vec<Partition>) -> Option<Partition> {
     let stop_offset = views.iter().find_map(|view| view.stop_offset);
+    let parting = views.iter().find_map(|view| view.parting);
     let best = views.into_iter().max_by_key(|view| view.progress.as_ref().map(|it| (it.end, it.source_end)))?;
-    Some(Partition { stop_offset, ..best })
+    Some(Partition { stop_offset, parting, ..best })
 }
 
 #[cfg(test)]

@@ -124,6 +124,11 @@ impl ServerConfig {
         self.text("schema.registry.topic").unwrap_or("_schemas")
     }
 
+    /// `schema.registry.group.id`.
+    pub fn schema_group(&self) -> &str {
+        self.text("schema.registry.group.id").unwrap_or("schema-registry")
+    }
+
     /// `schema.registry.topic`, if the configuration sets the registry's listener or its topic.
     pub fn named_schema_topic(&self) -> Option<&str> {
         self.text("schema.registry.listener").or(self.text("schema.registry.topic")).map(|_| self.schema_topic())

@@ -409,6 +409,8 @@ metrics! {
         "Topics of a mirror in this state. Every broker reports the same number.";
     MIRROR_TROUBLES: Gauge "milena_mirror_troubles" [mirror]
         "Causes that keep this broker from copying something. `milena doctor` names them.";
+    MIRROR_NOT_SEEN: Gauge "milena_mirror_not_seen" [mirror subject]
+        "Topics, groups or lists that this broker should compare with the source and has not seen: `records`, `groups`, `configs` or `acls`.";
     MIRROR_UNKNOWN_LAG: Gauge "milena_mirror_unknown_lag_partitions" [mirror]
         "Partitions that this broker leads and should copy, and whose lag is unknown.";
     MIRROR_LAG_RECORDS: Gauge "milena_mirror_lag_records" [mirror topic]

@@ -3,7 +3,7 @@
 //! * An ACL that would reach a topic of this cluster's own is narrowed to one literal ACL for each mirrored topic. Groups and
 //!   transactional ids cannot be told apart in this way, so theirs are held back. `mirror.acl.include` lifts both precautions.
 //! * A topic's ACLs stop following the source when its cut-over ends.
-//!   The copy of a deleted topic keeps the ACLs that restrict it.
+//!   The copy of a deleted topic keeps the ACLs that restrict it, and gets no new ALLOW.
 //! * No ALLOW is copied without the DENYs that restrict it.
 //! * A DENY of Write to everybody that appears after the copy of a topic has begun is the fence of the cut-over, and is not copied.
 
@@ -116,6 +116,28 @@ pub fn decide(source: &[Acl], settings: &Settings, here: &Here<'_>) -> Result<Wa
     Ok(wanted)
 }
 
+/// The ACLs of this cluster that follow the source once the `joining` topics are mirrored. `here.own` still has those topics.
+///
+/// A DENY that the source lacks stays, unless it is the fence: the source may never have copied it.
+pub fn adopted<'a>(source: &[Acl], settings: &Settings, here: &Here<'a>, joining: &BTreeSet<&str>) -> Vec<&'a Acl> {
+    let source: BTreeSet<&Acl> = source.iter().collect();
+    let follows = |acl: &&Acl| {
+        let (_, name, is_prefix) = scope(acl);
+        // Without its last ACL, a topic may be open to all.
+        let stays_closed = || {
+            !here.allows_everyone
+                || source.iter().any(|other| other.resource_type == ResourceType::Topic && other.covers(name))
+        };
+        if source.contains(acl) {
+            covered(acl, &here.own).all(|topic| joining.contains(topic))
+        } else {
+            !is_prefix && (is_like_the_fence(acl) || (acl.permission == Permission::Allow && stays_closed()))
+        }
+    };
+    let concerned = here.acls.iter().copied().filter(|acl| covered(acl, joining).next().is_some());
+    concerned.filter(|acl| is_selected(acl, settings)).filter(follows).collect()
+}
+
 /// Whether an ACL denies Write on topics to everybody, as the fence of a cut-over does.
 pub fn is_like_the_fence(acl: &Acl) -> bool {
     acl.resource_type == ResourceType::Topic
@@ -133,10 +155,14 @@ impl Wanted {
         let (_, _, is_prefix) = scope(acl);
         let reaches_own = !(is_chosen && is_prefix) && covered(acl, &here.own).next().is_some();
         let reaches_ended = covered(acl, &here.ended).next().is_some();
-        if here.acls.contains(acl) || !(reaches_own || reaches_ended) {
+        // The source may have given the name of a lost topic to other readers.
+        let is_barred = |topic: &&str| acl.permission == Permission::Allow && here.lost.contains(topic);
+        let reaches_lost = covered(acl, &here.lost).any(|topic| is_barred(&topic));
+        if here.acls.contains(acl) || !(reaches_own || reaches_ended || reaches_lost) {
             self.acls.insert(acl.clone());
         } else {
-            self.acls.extend(covered(acl, &here.mirrored).map(|topic| narrowed(acl, topic)));
+            let literals = covered(acl, &here.mirrored).map(|topic| (is_barred(&topic), narrowed(acl, topic)));
+            self.acls.extend(literals.filter(|(is_barred, it)| !is_barred || here.acls.contains(it)).map(|(_, it)| it));
             self.held_back += usize::from(reaches_own && is_prefix);
         }
         check_count(self.acls.len())
@@ -341,5 +367,26 @@ mod tests {
             decide(&source, &Settings::default(), &Here { takes_networks, ..mirroring() }).ok().map(|it| it.acls.len())
         };
         assert_eq!([count(false), count(true)], [None, Some(2)]);
+    }
+
+    #[test]
+    fn the_copy_of_a_deleted_topic_gets_no_new_reader() {
+        let here = Here { lost: ["a1"].into(), ..mirroring() };
+        let source = ["ALLOW al READ TOPIC a1", "ALLOW bo READ TOPIC a+", "DENY cy READ TOPIC a1"];
+        check(&source, "", &here, &["ALLOW bo READ TOPIC a2", "DENY cy READ TOPIC a1"]);
+    }
+
+    #[test]
+    fn a_topic_that_joins_gives_up_its_fence_and_its_readers_but_no_other_deny() {
+        let follow = [FENCE, "ALLOW al READ TOPIC a1", "DENY bo READ TOPIC a1", "ALLOW di READ TOPIC a+"];
+        let stay =
+            ["DENY cy READ TOPIC a1", "ALLOW ed READ TOPIC a+", "ALLOW al READ TOPIC *", "ALLOW al READ TOPIC b"];
+        let (present, source) = (acls(&[follow, stay].concat()), acls(&[follow[2], follow[3], stay[2]]));
+        let here = Here { own: ["a1", "b"].into(), acls: present.iter().collect(), ..Here::default() };
+        let adopted = |source: &[Acl], here: &Here<'_>| -> BTreeSet<Acl> {
+            adopted(source, &Settings::default(), here, &["a1"].into()).into_iter().cloned().collect()
+        };
+        assert_eq!(adopted(&source, &here), acls(&follow).into_iter().collect());
+        assert_eq!(adopted(&[], &Here { allows_everyone: true, ..here }), [acl(FENCE)].into());
     }
 }

@@ -29,6 +29,8 @@ pub enum Request {
     StartMirrorTopics { mirror: String, include: Vec<String>, exclude: Vec<String> },
     /// Changes the mirrored topics that match one of the patterns.
     ChangeMirrorTopics { mirror: String, topics: Vec<String>, change: Change },
+    /// Makes each of these [diverged](Mirror::diverged) topics a failed one, which `Recover` can set aside.
+    FailDivergedTopics { mirror: String, topics: Vec<String> },
     /// This broker copies its share of topics, configs, ACLs and group offsets now. It answers with an error if it could not.
     RefreshClusterMirror { mirror: String },
     /// What this broker knows of one mirror, or of all.
@@ -48,7 +50,7 @@ pub enum Change {
     End,
     /// Ends the cut-over without the source, and aborts open transactions.
     Force,
-    /// Deletes the copy of failed topics, so that they are copied again.
+    /// Sets the logs of failed topics aside, so that they are copied again.
     Recover,
 }
 
@@ -80,6 +82,38 @@ pub struct Mirror {
     pub groups: Vec<Group>,
     /// The users of copied ACLs, and the source's SCRAM users, that have no SCRAM credential here.
     pub missing_users: Vec<String>,
+    /// Whether the source has listed all its groups.
+    pub group_list: Option<Comparison>,
+    /// The ACLs. Only the broker that copies them reports this.
+    pub acls: Option<Comparison>,
+    /// This cluster's topics that the source has taken over, and that have records of their own.
+    pub diverged: Vec<Diverged>,
+    /// Whether `Recover` keeps the logs. A broker of format 4 deletes them.
+    pub sets_aside: bool,
+}
+
+/// The result of comparing something in both clusters. Of several results, the greatest counts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Comparison {
+    /// Both sides were seen, and are equal.
+    Equal,
+    /// They differ like this.
+    Different(String),
+    /// One side was not seen, for this reason.
+    NotSeen(String),
+}
+
+/// A topic that cannot follow the source from its present end.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Diverged {
+    /// Its name.
+    pub topic: String,
+    /// It names the offsets in each partition that differs.
+    pub reason: String,
+    /// [`Partition::own_from`] of each partition.
+    pub own_from: Vec<i64>,
 }
 
 /// A problem that hinders a mirror, other than a failed topic.
@@ -140,6 +174,14 @@ pub struct Topic {
     pub reason: Option<String>,
     /// All its partitions.
     pub partitions: Vec<Partition>,
+    /// Its configs. Only the broker that copies them reports this.
+    pub configs: Option<Comparison>,
+    /// The options of `kafka-acls.sh` for each resource on which this cluster denies Write to everybody.
+    pub fences: Vec<String>,
+    /// Whether it is the topic of the schema registry.
+    pub has_schemas: bool,
+    /// The group of a registry that writes to this topic at the source.
+    pub source_registry: Option<String>,
 }
 
 /// A partition of a mirrored topic.
@@ -154,6 +196,22 @@ pub struct Partition {
     pub stop_offset: Option<i64>,
     /// Only the leader reports it.
     pub progress: Option<Progress>,
+    /// How the copy has ended. It is unknown for a stop by a broker of format 4.
+    pub parting: Option<Parting>,
+    /// For a diverged topic: the source has the records below this offset, except for their open transactions.
+    pub own_from: Option<i64>,
+}
+
+/// Where and when a stopped partition has left its source.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Parting {
+    /// Consumers of both clusters get the same records below this offset.
+    pub shared_end: i64,
+    /// The source's batches end here. The abort markers of a forced stop follow.
+    pub copied_end: i64,
+    /// The time of the stop.
+    pub at_ms: i64,
 }
 
 /// How far a partition is. `None` means unknown.
@@ -208,4 +266,10 @@ pub struct Group {
     pub partitions_ahead: usize,
     /// How long ago the source reported the group's offsets.
     pub age_ms: i64,
+    /// Whether the last round has not seen the group at the source.
+    pub is_unseen: bool,
+    /// In how many partitions it has an offset at the source, and the mirror has no copy.
+    pub partitions_not_copied: usize,
+    /// The first topics of these partitions.
+    pub topics_not_copied: Vec<String>,
 }

@@ -9,6 +9,7 @@ mod answers;
 mod batches;
 mod duties;
 mod lag;
+mod past;
 mod routing;
 mod session;
 #[cfg(test)]
@@ -21,11 +22,13 @@ use uuid::Uuid;
 
 pub use answers::{Answer, Append};
 pub use duties::{Chore, Notice};
+pub use past::Cleanup;
 pub use routing::{Listing, Listings, Need, Route};
 pub use session::{Limits, Session, Wanted};
 
 use crate::api::Transaction;
 use lag::Lag;
+use past::Past;
 use routing::{Routing, Verdict};
 
 /// The pause after the first setback. It doubles with each further one.
@@ -55,8 +58,8 @@ pub struct Terms {
     pub source_topic_id: Uuid,
     /// What leaders have reported.
     pub stored: MirroredPartition,
-    /// `None` unless the topic is compacted.
-    pub delete_retention_ms: Option<i64>,
+    /// This cluster's configs. They stand for those of the source until these are read.
+    pub cleanup: Cleanup,
 }
 
 /// Our log.
@@ -118,6 +121,7 @@ pub struct PartitionCopy {
     source_start: Offset,
     gap: Option<Gap>,
     lag: Lag,
+    past: Past,
     /// For a topic that joins: the time of its last batch. The source's own records are newer.
     last_timestamp: Timestamp,
     setbacks: u32,
@@ -127,6 +131,9 @@ pub struct PartitionCopy {
     has_warned: bool,
     /// Whether the source's records after the stop offset are a copy of ours. `None` until the source has such records.
     is_followed_back: Option<bool>,
+    asks_who_wrote_at_ms: i64,
+    /// After a forced cut-over: where the aborted transactions begin, and where their markers begin.
+    aborts: Option<(Offset, Offset)>,
     open_transactions: Vec<Transaction>,
     aborted_transactions: Vec<Transaction>,
 }
@@ -159,6 +166,10 @@ struct Gap {
 }
 
 impl Terms {
+    fn inherited_tombstones_ms(&self) -> Option<i64> {
+        self.stored.tombstones_ms.or(self.cleanup.tombstones_ms())
+    }
+
     fn copies(&self) -> bool {
         self.stored.stop_offset.is_none()
             && matches!(self.state, MirrorState::Mirroring | MirrorState::Stopping | MirrorState::Ending)
@@ -186,6 +197,7 @@ impl PartitionCopy {
             source_start: 0,
             gap: None,
             lag: Lag::default(),
+            past: Past::default(),
             last_timestamp: 0,
             setbacks: 0,
             rests_until_ms: 0,
@@ -193,6 +205,8 @@ impl PartitionCopy {
             reports_at_ms: 0,
             has_warned: false,
             is_followed_back: None,
+            asks_who_wrote_at_ms: 0,
+            aborts: None,
             open_transactions: Vec::new(),
             aborted_transactions: Vec::new(),
         }
@@ -211,6 +225,11 @@ impl PartitionCopy {
     /// Follows the metadata.
     pub fn on_terms(&mut self, terms: Terms) {
         let before = std::mem::replace(&mut self.terms, terms);
+        if before.stored.stop_offset.is_some() && terms.stored.stop_offset.is_none() {
+            // A stopped partition is mirrored again, perhaps from another topic.
+            *self = Self { step: self.step + 1, is_new: false, ..Self::new(terms, Local::default()) };
+            return;
+        }
         let identity = |terms: &Terms| (terms.leader_epoch, terms.stored.joins_at, terms.stored.stop_offset);
         let goes_on = before.state == terms.state || (before.copies() && terms.copies());
         if identity(&before) != identity(&terms) || !goes_on {
@@ -307,6 +326,22 @@ impl PartitionCopy {
         Some(Ask { route, fetch: Some(fetch), step: self.step, at: now })
     }
 
+    /// Whether the source's [`Cleanup`] should be read now. A paused copy also follows its changes.
+    pub fn needs_cleanup(&self, interval_ms: i64, now: Now) -> bool {
+        let may_go_on = self.terms.stored.stop_offset.is_none() && self.terms.state != MirrorState::Forced;
+        may_go_on && self.past.is_due(interval_ms, now)
+    }
+
+    /// Takes the source's `cleanup.policy` and `delete.retention.ms`. This cluster's value stands for one that the source lacks.
+    pub fn on_cleanup(&mut self, reading: Result<(Option<bool>, Option<i64>), String>, now: Now) {
+        let here = self.terms.cleanup;
+        let cleanup = reading.map(|(is_compacted, delete_retention_ms)| Cleanup {
+            is_compacted: is_compacted.unwrap_or(here.is_compacted),
+            delete_retention_ms: delete_retention_ms.unwrap_or(here.delete_retention_ms),
+        });
+        self.past.on_reading(cleanup, self.terms.inherited_tombstones_ms(), now);
+    }
+
     /// Why the copy has failed. Call [`PartitionCopy::restart`] when the controller has stored that.
     pub fn failure(&self) -> Option<&str> {
         if let Phase::Failed(reason) = &self.phase { Some(reason) } else { None }
@@ -330,6 +365,7 @@ impl PartitionCopy {
     fn lose_route(&mut self) {
         self.routing.forget_route();
         self.lag.on_silence();
+        self.past.on_silence();
         (self.checked, self.gap, self.source_start) = (None, None, 0);
     }
 
@@ -355,6 +391,11 @@ impl PartitionCopy {
     /// The offset below which every record of the source is committed here.
     fn committed_up_to(&self, local: Local) -> Offset {
         if local.high_watermark < local.end { local.high_watermark } else { self.complete_up_to(local) }
+    }
+
+    /// The smallest `delete.retention.ms` with which the source has compacted since the copy was complete.
+    fn tombstones_ms(&self, reached: Option<Reached>) -> Option<i64> {
+        self.past.tombstones_ms(reached.map_or(0, |it| it.at_ms), self.terms.inherited_tombstones_ms())
     }
 
     /// The newest end of the source that this leader or an earlier one has reached, if the log still has it.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::api::{Partition, Progress, QUIET_MS, State, Topic};
+use crate::selection::PAUSED;
 
 /// What the command does next.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,13 +42,16 @@ impl CutOver {
             let reason = topic.reason.as_deref().unwrap_or("the reason is unknown");
             return Step::GiveUp(format!("The topic {} has failed: {reason}", topic.name));
         }
+        if let Some(topic) = topics.iter().find(|topic| topic.state == State::Paused) {
+            return Step::GiveUp(format!("The topic {} {PAUSED}", topic.name));
+        }
         let open: Vec<&Topic> = topics.iter().filter(|it| it.state != State::Stopped && !it.is_ending).collect();
         if open.is_empty() {
             return ending(topics);
         }
 
         let Some(stopped_at_ms) = self.stopped_at_ms else {
-            return if self.is_refreshed { Step::Stop } else { Step::Refresh };
+            return if self.is_refreshed { unless_registry(&open, Step::Stop) } else { Step::Refresh };
         };
         let is_new = |topic: &&Topic| self.early_quiet_ms.get(&topic.name).map_or(0, Vec::len) < topic.partitions.len();
         if open.iter().any(is_new) {
@@ -61,7 +65,7 @@ impl CutOver {
         }
 
         let mut obstacles = Obstacles::default();
-        for topic in open {
+        for topic in &open {
             let early = self.early_quiet_ms.get_mut(&topic.name).into_iter().flatten();
             for (partition, early_quiet_ms) in topic.partitions.iter().zip(early) {
                 let quiet_ms = partition.progress.as_ref().and_then(|it| quiet_since_stop(it, early_quiet_ms));
@@ -74,7 +78,7 @@ impl CutOver {
             self.is_refreshed = false;
             return Step::Wait(obstacles.lines());
         }
-        if self.is_refreshed { Step::End } else { Step::Refresh }
+        if self.is_refreshed { unless_registry(&open, Step::End) } else { Step::Refresh }
     }
 
     /// Notes that a step has succeeded. `topics` are those for which it was chosen.
@@ -88,6 +92,14 @@ impl CutOver {
             Step::End | Step::Wait(_) | Step::Done | Step::GiveUp(_) => {}
         }
     }
+}
+
+/// Two registries would give the same id to different schemas.
+fn unless_registry(topics: &[&Topic], step: Step) -> Step {
+    let written = topics.iter().find_map(|topic| Some((&topic.name, topic.source_registry.as_ref()?)));
+    written.map_or(step, |(topic, group)| {
+        Step::GiveUp(format!("A schema registry in the source's group {group} still writes to {topic}. Stop it first"))
+    })
 }
 
 /// The step after `Change::End` or `Change::Force`: `Wait` or `Done`.
@@ -261,5 +273,13 @@ mod tests {
         let resumed = topic(State::Mirroring, Some(quiet(70_000)));
         waits(&mut stopped(), resumed.clone(), 100, "without a write");
         assert!(matches!(stopped().next(&[resumed], 10_000), Step::GiveUp(_)));
+    }
+
+    #[test]
+    fn it_changes_nothing_beside_a_paused_topic_or_a_running_registry() {
+        let step_for = |topic: Topic| CutOver { is_refreshed: true, ..CutOver::default() }.next(&[topic], 0);
+        assert!(matches!(step_for(topic(State::Paused, None)), Step::GiveUp(reason) if reason.contains("--force")));
+        let source_registry = Some("registry".to_owned());
+        assert!(matches!(step_for(Topic { source_registry, ..topic(State::Mirroring, None) }), Step::GiveUp(_)));
     }
 }

@@ -5,6 +5,7 @@
 pub mod acl_rules;
 pub mod acls;
 pub mod api;
+pub mod comparison;
 pub mod configs;
 pub mod copy;
 pub mod cutover;

@@ -124,6 +124,9 @@ impl Memory {
             if is_complete && !is_listed {
                 watch.shown = None;
             }
+            if let Some((group, _)) = &mut watch.shown {
+                group.is_unseen = true;
+            }
             let has_expired = is_complete && now.saturating_sub(watch.listed_at) >= MEMORY_MS;
             led.contains(&watch.home) && (is_listed || (has_room && !has_expired))
         });
@@ -136,6 +139,11 @@ impl Memory {
         if is_complete {
             self.complete.clone_from(led);
         }
+    }
+
+    /// The groups that have had offsets in mirrored topics.
+    pub fn known(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.groups.iter().filter(|(_, watch)| watch.shown.is_some()).map(|(name, _)| name)
     }
 
     /// A group that was listed.
@@ -307,5 +315,15 @@ mod tests {
         assert_eq!(end(MirrorState::Mirroring, MirroredPartition { joins_at: Some(9), ..plain }, Some(id)), None);
         assert_eq!(end(MirrorState::Mirroring, plain, None), None);
         assert_eq!(end(MirrorState::Stopped, stopped, Some(Uuid::from_u128(9))), None);
+    }
+
+    #[test]
+    fn a_group_is_unseen_until_a_round_confirms_it() {
+        let mut memory = listed();
+        round(&mut memory, 7, copying(Some(9)), None);
+        list(&mut memory, &[], false, 1);
+        assert!(memory.shown()[0].0.is_unseen);
+        round(&mut memory, 7, copying(Some(9)), Some(7));
+        assert!(!memory.shown()[0].0.is_unseen);
     }
 }

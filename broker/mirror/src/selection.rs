@@ -8,25 +8,28 @@ use crate::api::Change;
 use crate::patterns::{Patterns, check_count, compile};
 use crate::settings::Settings;
 
+/// Why a paused topic cannot begin its cut-over.
+pub const PAUSED: &str = "is PAUSED, and a cut-over would delete the records that the source has deleted since. To keep the copy as \
+    it is, check its retention.ms and run --stop --force. To follow the source's log start and configs again, run --resume";
+
 /// Selects topics that are not mirrored yet. A mirrored topic stays so whatever its name.
 #[derive(Debug)]
-pub struct Selection<'a> {
-    settings: &'a Settings,
+pub struct Selection {
     /// The patterns of each rule, and whether the rule includes or excludes.
     rules: Vec<(Patterns, bool)>,
 }
 
-impl<'a> Selection<'a> {
+impl Selection {
     /// Compiles the rules of a mirror.
-    pub fn new(settings: &'a Settings, rules: &[Rule]) -> Result<Self, String> {
+    pub fn new(rules: &[Rule]) -> Result<Self, String> {
         let rules = rules.iter().map(|rule| Patterns::new(&[&*rule.pattern]).map(|pattern| (pattern, rule.includes)));
-        Ok(Self { settings, rules: rules.collect::<Result<_, _>>()? })
+        Ok(Self { rules: rules.collect::<Result<_, _>>()? })
     }
 
     /// `mirror.topics.exclude` decides first, then the last rule that matches, then `mirror.topics.include`.
-    pub fn includes(&self, topic: &str) -> bool {
+    pub fn includes(&self, settings: &Settings, topic: &str) -> bool {
         let is_kafkas = is_internal(topic) || topic == "__cluster_metadata" || topic == "__remote_log_metadata";
-        if is_kafkas || validate_topic_name(topic).is_err() || self.settings.topics_exclude.excludes(topic) {
+        if is_kafkas || validate_topic_name(topic).is_err() || settings.topics_exclude.excludes(topic) {
             return false;
         }
         for (pattern, includes) in self.rules.iter().rev() {
@@ -35,7 +38,7 @@ impl<'a> Selection<'a> {
                 return *includes;
             }
         }
-        self.settings.topics_include.includes(topic)
+        settings.topics_include.includes(topic)
     }
 }
 
@@ -126,9 +129,8 @@ enum Step {
 fn step(change: Change, state: MirrorState) -> Step {
     use MirrorState::{Ending, Failed, Forced, Mirroring, Paused, Stopped, Stopping};
     match (change, state) {
-        (Change::Pause, Mirroring)
+        (Change::Pause | Change::Stop, Mirroring)
         | (Change::Resume, Paused | Stopping | Failed)
-        | (Change::Stop, Mirroring | Paused)
         | (Change::End, Stopping)
         | (Change::Force, Mirroring | Paused | Stopping | Ending | Failed)
         | (Change::Recover, Failed) => Step::Change,
@@ -138,6 +140,7 @@ fn step(change: Change, state: MirrorState) -> Step {
         | (Change::End, Ending | Forced | Stopped)
         | (Change::Force, Forced | Stopped) => Step::Done,
         (Change::Pause, Stopped | Failed) | (Change::Resume, Stopped) | (Change::Recover, _) => Step::Skip,
+        (Change::Stop, Paused) => Step::Refuse(PAUSED),
         (Change::Pause, Stopping) => Step::Refuse("is STOPPING; resume it first"),
         (Change::Pause | Change::Resume, Ending | Forced) => {
             Step::Refuse("is at the end of its cut-over, which cannot be undone")
@@ -160,17 +163,17 @@ mod tests {
     fn the_last_rule_counts_unless_the_key_excludes_the_topic() {
         let starts = [start_rules(&strings(&[".*"]), &strings(&["tmp.*"])), start_rules(&strings(&["tmp1"]), &[])];
         let (settings, rules) = (Settings::default(), starts.map(Result::unwrap).concat());
-        let selection = Selection::new(&settings, &rules).unwrap();
-        let included = ["a", "tmp1", "tmp2", "__a", "*"].map(|topic| selection.includes(topic));
+        let selection = Selection::new(&rules).unwrap();
+        let included = ["a", "tmp1", "tmp2", "__a", "*"].map(|topic| selection.includes(&settings, topic));
         assert_eq!(included, [true, true, false, false, false]);
-        assert!(!Selection::new(&settings, &[]).unwrap().includes("a"));
+        assert!(!Selection::new(&[]).unwrap().includes(&settings, "a"));
     }
 
     #[test]
     fn no_key_includes_kafkas_internal_topics() {
         let settings = of_lines("mirror.topics.include=.*\nmirror.topics.exclude=").unwrap();
-        let selection = Selection::new(&settings, &[]).unwrap();
-        assert_eq!(["__a", "__consumer_offsets"].map(|topic| selection.includes(topic)), [true, false]);
+        let selection = Selection::new(&[]).unwrap();
+        assert_eq!(["__a", "__consumer_offsets"].map(|topic| selection.includes(&settings, topic)), [true, false]);
     }
 
     fn change(change: Change, patterns: &[&str]) -> Result<(Option<MirrorChange>, Vec<String>), String> {

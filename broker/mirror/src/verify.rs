@@ -22,7 +22,9 @@ pub enum Finding {
     /// The clusters differ.
     Different(String),
     /// Something could not be compared.
-    Unknown(String),
+    NotSeen(String),
+    /// The user may not see it, and a mirror needs no right to.
+    Hidden(String),
     /// The clusters differ, as they should.
     Note(String),
 }

@@ -4,8 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
+use milena_metadata::MetadataImage;
 use milena_metadata::mirror::Mirror;
 use milena_mirror::api;
+use milena_mirror::selection::Selection;
+use milena_mirror::settings::Settings;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -14,16 +18,26 @@ pub(crate) trait MirrorLink: Send + Sync {
     /// `None` unless this broker leads the partition.
     fn progress(&self, topic_id: Uuid, index: i32) -> Option<api::Progress>;
 
-    /// Adds this broker's troubles, groups and missing users.
+    /// Adds what this broker's rounds have found.
     fn add_findings(&self, described: &mut api::Mirror);
 
     /// Copies this broker's share of topics, configs, ACLs and group offsets now.
     fn refresh(&self) -> BoxFuture<'_, Result<(), api::Trouble>>;
+
+    /// Makes these diverged topics failed ones.
+    fn fail_diverged<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<(), String>>;
 }
 
 /// The links, by the names of their mirrors.
 #[derive(Default)]
-pub(crate) struct MirrorLinks(watch::Sender<BTreeMap<Arc<str>, Entry>>);
+pub(crate) struct MirrorLinks {
+    links: watch::Sender<BTreeMap<Arc<str>, Entry>>,
+    /// Clients ask for missing topics all the time, so the patterns stay compiled.
+    patterns: Mutex<BTreeMap<Arc<str>, Arc<Patterns>>>,
+}
+
+/// The compiled patterns of one version of a mirror. `None` if they are invalid.
+struct Patterns(Arc<Mirror>, Option<(Settings, Selection)>);
 
 struct Entry {
     mirror: Arc<Mirror>,
@@ -34,7 +48,7 @@ struct Entry {
 impl MirrorLinks {
     /// The link that has the keys of `mirror`.
     pub(crate) fn get(&self, mirror: &Mirror) -> Option<Arc<dyn MirrorLink>> {
-        let all = self.0.borrow();
+        let all = self.links.borrow();
         let entry = all.get(&mirror.name)?;
         let is_same =
             entry.mirror.config == mirror.config && entry.mirror.source_cluster_id == mirror.source_cluster_id;
@@ -43,7 +57,7 @@ impl MirrorLinks {
 
     /// Waits for that link.
     pub(crate) async fn wait_for(&self, mirror: &Mirror) -> Arc<dyn MirrorLink> {
-        let mut changes = self.0.subscribe();
+        let mut changes = self.links.subscribe();
         loop {
             if let Some(link) = self.get(mirror) {
                 return link;
@@ -54,10 +68,31 @@ impl MirrorLinks {
 
     pub(crate) fn insert(&self, mirror: &Arc<Mirror>, link: Arc<dyn MirrorLink>) {
         let entry = Entry { mirror: Arc::clone(mirror), link: Arc::downgrade(&link) };
-        self.0.send_modify(|all| _ = all.insert(Arc::clone(&mirror.name), entry));
+        self.links.send_modify(|all| _ = all.insert(Arc::clone(&mirror.name), entry));
+    }
+
+    /// Refuses the automatic creation of a topic that a mirror would copy. The mirror could not take that name any more.
+    pub(crate) fn check_name_is_free(&self, image: &MetadataImage, topic: &str) -> Result<(), String> {
+        for mirror in image.mirrors.iter() {
+            let known = self.patterns.lock().get(&mirror.name).filter(|known| Arc::ptr_eq(&known.0, mirror)).cloned();
+            let patterns = known.unwrap_or_else(|| {
+                let compiled = Settings::parse(&mirror.config.0).ok().zip(Selection::new(&mirror.rules).ok());
+                let patterns = Arc::new(Patterns(Arc::clone(mirror), compiled));
+                self.patterns.lock().insert(Arc::clone(&mirror.name), Arc::clone(&patterns));
+                patterns
+            });
+            if patterns.1.as_ref().is_some_and(|(settings, selection)| selection.includes(settings, topic)) {
+                return Err(format!(
+                    "the mirror {} copies a topic {topic} as soon as its source has one. Create it yourself, or exclude it",
+                    mirror.name
+                ));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn remove(&self, name: &str) {
-        self.0.send_modify(|all| _ = all.remove(name));
+        self.patterns.lock().remove(name);
+        self.links.send_modify(|all| _ = all.remove(name));
     }
 }

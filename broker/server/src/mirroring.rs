@@ -58,6 +58,10 @@ impl MirrorLink for Link {
         let (found, image) = (self.admin.found(), self.node.image());
         let known: BTreeSet<_> = image.scram.users().collect();
         described.troubles.extend(found.troubles.iter().cloned().chain(self.groups.troubles()));
+        if admin::is_in_charge(&self.node, &image) {
+            found.add_comparisons(described);
+        }
+        self.groups.add_list(described);
         described.groups = self.groups.groups(self.node.now());
         described.missing_users = found.users.iter().filter(|user| !known.contains(user.as_str())).cloned().collect();
     }
@@ -67,6 +71,10 @@ impl MirrorLink for Link {
             Box::pin(admin::round(self)).await.map_err(|message| api::Trouble { topic: None, group: None, message })?;
             Box::pin(groups::refresh(self)).await
         })
+    }
+
+    fn fail_diverged<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(topics::fail_diverged(self, topics))
     }
 }
 

@@ -172,12 +172,28 @@ impl Node {
     }
 
     /// Creates topics that somebody asked for; internal ones with their own configuration. They count against the quota of `payer`.
-    /// The topic of the schema registry is created apart, and has no row in the result.
+    /// The topic of the schema registry is created apart, and has no row in the result. Nor has a name that a mirror copies.
     pub async fn create_topics_automatically(
         &self,
         mut names: Vec<String>,
         payer: Option<QuotaClient>,
     ) -> Vec<AutoCreatedTopic> {
+        let image = self.image();
+        names.retain(|name| {
+            let Err(reason) = self.mirrors.check_name_is_free(&image, name) else { return true };
+            let (topic_id, error_code) = (Uuid::nil(), ResponseError::PolicyViolation.code());
+            self.complain(&AutoCreatedTopic {
+                name: name.as_str().into(),
+                topic_id,
+                error_code,
+                error_message: Some(reason),
+            });
+            false
+        });
+        drop(image);
+        if names.is_empty() {
+            return Vec::new();
+        }
         if let Some(name) = names.iter().find(|name| self.protects_topic(name)).cloned() {
             names.retain(|other| *other != name);
             if let Err(reason) = Box::pin(crate::schema_topic::create(self, &name)).await {

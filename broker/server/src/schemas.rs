@@ -123,6 +123,7 @@ pub async fn append(
 
 /// Creates the topic unless it exists.
 pub async fn create_topic(node: &Node) -> Result<(), Failure> {
+    node.mirrors.check_name_is_free(&node.image(), node.config.schema_topic()).map_err(Failure::lasting)?;
     let created = Box::pin(schema_topic::create(node, node.config.schema_topic())).await;
     created.map_err(|reason| Failure::passing(format!("the topic cannot be created: {reason}")))
 }
@@ -145,9 +146,9 @@ pub fn unfitness(node: &Node) -> Option<String> {
     })
 }
 
-/// Which other writer the topic has: a mirror, or a registry in this group. `None` if it has none.
-pub async fn other_writer(node: &Node, group: &str) -> Result<Option<String>, Failure> {
-    let (image, name) = (node.image(), node.config.schema_topic());
+/// Which other writer the topic has: a mirror, or a registry in `schema.registry.group.id`. `None` if it has none.
+pub async fn other_writer(node: &Node) -> Result<Option<String>, Failure> {
+    let (image, name, group) = (node.image(), node.config.schema_topic(), node.config.schema_group());
     if image.topics.by_name(name).is_some_and(|topic| image.mirrors.refuses_writes(topic.id, 0).is_some()) {
         return Ok(Some(format!("the topic {name} is mirrored from another cluster. Stop its mirror to write here")));
     }

@@ -51,6 +51,11 @@ pub(super) fn run(tool: &str, arguments: &[String]) -> ExitCode {
     milena_tools::run(tool, arguments, PROPERTY_RULES)
 }
 
+/// Exports records that lie aside.
+pub(super) fn export(export: &milena_tools::Export) -> ExitCode {
+    milena_tools::export(export, PROPERTY_RULES)
+}
+
 /// Reads the properties file of a client.
 pub(super) fn client_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let mut keys = (PROPERTY_RULES.parse)(bytes)?;

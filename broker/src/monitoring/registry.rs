@@ -51,7 +51,6 @@ pub(super) struct RegistryPort {
     tls: Option<Arc<Tls>>,
     entry: Entry,
     compatibility: Level,
-    group: String,
 }
 
 impl RegistryPort {
@@ -78,7 +77,6 @@ impl RegistryPort {
             tls: keys::tls(config, &address, LISTENER)?,
             address,
             compatibility,
-            group: value(config, "schema.registry.group.id").unwrap_or("schema-registry").to_owned(),
         }))
     }
 
@@ -89,7 +87,7 @@ impl RegistryPort {
     }
 
     fn start(self, node: &Arc<Node>) -> io::Result<Server> {
-        let Self { mut address, tls, entry, compatibility, group } = self;
+        let Self { mut address, tls, entry, compatibility } = self;
         let bound = Bound::new(&address.host, address.port, tls)?;
         if policy::is_loopback(&address.host) && !bound.address().ip().is_loopback() {
             return Err(io::Error::other("its host does not resolve to a loopback address"));
@@ -100,7 +98,7 @@ impl RegistryPort {
         let (node, runtime) = (Arc::clone(node), Handle::current());
         let limits = Limits { connections: CONNECTIONS_MAX, body_bytes: BODY_BYTES_MAX, ..Limits::default() };
         let server = bound.serve("schemas", limits, move || {
-            let store = Rc::new(Store::new(Arc::clone(&node), runtime, compatibility, group));
+            let store = Rc::new(Store::new(Arc::clone(&node), runtime, compatibility));
             tokio::task::spawn_local(Rc::clone(&store).follow());
             let gate = Rc::new(Gate { logins: Logins::new(Arc::clone(&node)), node, entry, store, room: Room::new() });
             move |request| Rc::clone(&gate).answer(request)

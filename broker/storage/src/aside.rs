@@ -2,17 +2,20 @@
 //!
 //! ```text
 //! <topic>-<partition>.<id>-stray/                        a whole log
+//! <topic>-<partition>.<id>-stray/own-from-<offset>       an empty file: another cluster has the records below that offset
 //! <base offset>.<topic>-<partition>.<time>.aside.log     batches that a recovery or a truncation has cut from a log
 //! ```
 //!
 //! Kafka ignores the files, and `kafka-dump-log.sh` reads them. They are outside of the partition's directory, so they outlive
 //! its move and its deletion.
 
+mod sieve;
+
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use milena_protocol::types::{Timestamp, TopicPartition};
+use milena_protocol::types::{Offset, Timestamp, TopicPartition};
 
 use crate::disk::{Disk, Open};
 use crate::error::DiskError;
@@ -21,6 +24,9 @@ use crate::removal::{self, Reason};
 use crate::repair::append_range;
 use crate::segment::{LOG, PREFIX, Segment};
 
+pub use sieve::{Fate, Sieve};
+
+const OWN_FROM: &str = "own-from-";
 const SUFFIX: &str = ".aside.log";
 /// With the other parts, a name stays within 255 bytes.
 const TOPIC_BYTES_MAX: usize = 190;
@@ -36,6 +42,10 @@ pub struct Aside {
     pub segments: Vec<PathBuf>,
     /// The room that it takes.
     pub bytes: u64,
+    /// The partition that had it, if the name tells. The name of a very long topic is cut off.
+    pub partition: Option<TopicPartition>,
+    /// The source of a mirror has the records below this offset, except for their open transactions.
+    pub own_from: Option<Offset>,
 }
 
 /// Everything that lies aside in a log dir, ordered by name. It needs no lock.
@@ -46,15 +56,33 @@ pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Aside>, DiskError> {
     let mut found = Vec::new();
     for entry in disk.read_dir(log_dir).map_err(DiskError::new("list", log_dir))? {
         let path = log_dir.join(&entry.name);
-        if !entry.is_dir && entry.name.ends_with(SUFFIX) {
-            found.push(Aside { segments: vec![path.clone()], path, bytes: entry.len });
-        } else if entry.is_dir && matches!(parse_dir_name(&entry.name), Some((_, PartitionDirKind::Stray))) {
+        if let Some(name) = entry.name.strip_suffix(SUFFIX).filter(|_| !entry.is_dir) {
+            let between = name.split_once('.').and_then(|(_, rest)| rest.rsplit_once('.'));
+            let partition = between.and_then(|(name, _)| parse_dir_name(name)).map(|(partition, _)| partition);
+            found.push(Aside { segments: vec![path.clone()], path, bytes: entry.len, partition, own_from: None });
+        } else if let Some((partition, PartitionDirKind::Stray)) = parse_dir_name(&entry.name).filter(|_| entry.is_dir)
+        {
             let files = disk.read_dir(&path).map_err(DiskError::new("list", &path))?;
             let segments = files.iter().filter(|file| file.name.ends_with(LOG)).map(|file| path.join(&file.name));
-            found.push(Aside { segments: segments.collect(), bytes: files.iter().map(|file| file.len).sum(), path });
+            found.push(Aside {
+                segments: segments.collect(),
+                bytes: files.iter().map(|file| file.len).sum(),
+                partition: Some(partition),
+                own_from: files.iter().filter_map(|file| file.name.strip_prefix(OWN_FROM)?.parse().ok()).min(),
+                path,
+            });
         }
     }
     Ok(found)
+}
+
+/// Notes [`Aside::own_from`] in a directory that lies aside.
+///
+/// # Errors
+/// Those of the disk.
+pub fn note_own_from(disk: &dyn Disk, dir: &Path, offset: Offset) -> Result<(), DiskError> {
+    let path = dir.join(format!("{OWN_FROM}{offset}"));
+    disk.open(&path, Open::Create).and_then(|_| disk.sync_dir(dir)).map_err(DiskError::new("create", &path))
 }
 
 /// Where the batches that one cut takes from a log go.

@@ -125,6 +125,14 @@ pub enum Bug {
     RowAnswersNewestFetch,
     /// A broker opens its logs before its metadata has reached its registration.
     ActBeforeRegistration,
+    /// The way back names only the first partition that has records of its own.
+    NameFirstPartition,
+    /// A forced cut-over takes its stop offset for the end of the shared history.
+    PartAtStopOffset,
+    /// A topic that joins counts as complete at that moment.
+    JoinInTime,
+    /// A copied group offset stays below the log start after the cut-over.
+    KeepOffsetsBelowStart,
 }
 
 /// Whether this process has this bug.
@@ -165,7 +173,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 56] = [
+const BUGS: [Bug; 60] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -222,4 +230,8 @@ const BUGS: [Bug; 56] = [
     Bug::MirrorTheFence,
     Bug::RowAnswersNewestFetch,
     Bug::ActBeforeRegistration,
+    Bug::NameFirstPartition,
+    Bug::PartAtStopOffset,
+    Bug::JoinInTime,
+    Bug::KeepOffsetsBelowStart,
 ];

@@ -145,7 +145,7 @@ async fn clients_are_refused_until_the_stop_and_then_go_on_in_order() {
     mirrored.set_state(MirrorState::Ending).await;
     assert_eq!(partition.end_mirror(leader_epoch).await.unwrap(), Some(2));
     assert_eq!(refusal(copy(2).await), Refusal::NotCopying);
-    let finding = Finding::Ended(2);
+    let finding = Finding::Ended(2, None);
     let reports = vec![PartitionReport { topic_id: partition.topic_id, partition_id: 0, leader_epoch, finding }];
     let (broker_id, broker_epoch) = (mirrored.broker.node().id, mirrored.broker.node().broker_epoch);
     mirrored.change(MirrorChange::Report { broker_id, broker_epoch, reports }).await;

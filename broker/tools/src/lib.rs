@@ -10,6 +10,7 @@
 #[cfg(test)]
 mod accepted;
 mod csv;
+mod export;
 pub mod feature_versions;
 mod group_tools;
 mod internal_records;
@@ -18,6 +19,7 @@ mod json_file;
 mod offsets_file;
 mod options;
 mod progress;
+mod segment;
 mod shell;
 mod signals;
 mod table;
@@ -27,6 +29,7 @@ mod topic_filter;
 
 use std::process::ExitCode;
 
+pub use export::{Destination, Export};
 pub use shell::PropertyRules;
 pub use signals::unless_ignored;
 pub use tools::TOOLS;
@@ -56,12 +59,21 @@ pub fn tool_of_class(class: &str) -> Option<&'static str> {
 
 /// Runs a tool of [`TOOLS`] and returns the exit code of the process.
 pub fn run(tool: &str, arguments: &[String], rules: PropertyRules) -> ExitCode {
+    in_shell(rules, async |shell| tools::start(tool, arguments, shell).await)
+}
+
+/// Exports records that lie aside, and returns the exit code of the process.
+pub fn export(export: &Export, rules: PropertyRules) -> ExitCode {
+    in_shell(rules, async |shell| Box::pin(export.run(shell)).await)
+}
+
+fn in_shell(rules: PropertyRules, work: impl AsyncFnOnce(&mut Shell) -> Result<(), End>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return End::failed(error.to_string()).print(),
     };
     let mut shell = Shell::new(rules);
-    let ended = runtime.block_on(tools::start(tool, arguments, &mut shell));
+    let ended = runtime.block_on(work(&mut shell));
     shell.flush();
     ended.map_or_else(|end| end.print(), |()| ExitCode::SUCCESS)
 }

@@ -152,7 +152,8 @@ fn new_client(options: &Options, properties: &Properties, list: &str, servers: S
     Ok(Client::new(settings, addresses(list)?, servers, warn))
 }
 
-fn warn(line: &str) {
+/// Prints the warning of a client.
+pub(crate) fn warn(line: &str) {
     let _ = writeln!(io::stderr(), "WARN {line}");
 }
 

@@ -1,19 +1,22 @@
-//! The cut-over: planned, interrupted and forced, and the way back.
+//! The cut-over: planned, interrupted, forced and refused.
 
-use std::{mem, thread, time::Duration};
+use std::{process::Command, thread, time::Duration};
 
 use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use milena_mirror::api::{Change, Request, State, Topic};
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
 
 use super::{
     groups::{self, Reader},
     pair::{MIRROR, Pair},
-    program::tool,
+    program::{Running, tool},
     topics::{self, ORDERS, PAYMENTS, Payer},
 };
 use crate::{
     Outcome,
-    moving::site::{Side, Site},
+    cluster::free_port,
+    crash_groups::client,
+    moving::site::Site,
     raw::text,
     testbed::nodes::{until, until_within},
     zookeeper::setup::require,
@@ -212,42 +215,61 @@ pub(super) fn late_producer(pair: &mut Pair) -> Outcome {
     topics::require_logs(&pair.target, ORDERS, &before)
 }
 
-/// The old cluster keeps its topic, and copies only the new records.
-pub(super) fn planned_way_back(pair: &mut Pair) -> Outcome {
-    pair.boot_with_orders()?;
-    let id = topics::describe(&pair.source, ORDERS)?.topics[0].topic_id;
-    pair.cut_over()?;
-    topics::append(&pair.target, ORDERS, 0, 5)?;
-
-    mem::swap(&mut pair.source, &mut pair.target);
-    pair.follow()?;
-    pair.until_equal(ORDERS)?;
-    require(topics::describe(&pair.target, ORDERS)?.topics[0].topic_id == id, "the old topic keeps its id")?;
-    topics::require_refusal(&pair.target, ORDERS, POLICY_VIOLATION)?;
-    pair.run("--verify")?;
-    pair.cut_over()?;
-    let offset = topics::append_batch(&pair.target, ORDERS, 0, &topics::orders(1))?;
-    require(offset == 15, &format!("the old cluster continues at offset 15, not {offset}"))
-}
-
-/// The old cluster has records that the forced cut-over has left behind. They stay until the operator deletes them.
-pub(super) fn refused_way_back(pair: &mut Pair) -> Outcome {
+/// A pause has saved the records from a wrong `retention.ms` at the source. Only `--force` ends it.
+pub(super) fn paused(pair: &mut Pair) -> Outcome {
     pair.boot_with_orders()?;
     pair.run("--pause")?;
-    topics::append(&pair.source, ORDERS, 0, 3)?;
-    let before = topics::logs(&pair.source, ORDERS)?;
+    let copy = topics::logs(&pair.target, ORDERS)?;
+    topics::delete_below(&pair.source, ORDERS, 10)?;
+    pair.launch("--stop")?.refuses("--force")?;
+    pair.until_state(ORDERS, State::Paused)?;
+    pair.run("--stop --force")?;
+    topics::require_logs(&pair.target, ORDERS, &copy)
+}
+
+/// The source is lost after a group has deleted what it has read, and before the mirror has copied its offset.
+pub(super) fn offset_below_start(pair: &mut Pair) -> Outcome {
+    pair.boot_with_orders()?;
+    groups::commit(&pair.source, "billing", ORDERS, 2)?;
+    groups::until_copied(pair, "billing")?;
+    // This keeps the next round from copying the offset.
+    pair.run(&format!("--alter {}", pair.config(&pair.source.bootstrap(), "mirror.groups.exclude=billing")?))?;
+    groups::commit(&pair.source, "billing", ORDERS, 4)?;
+    topics::delete_below(&pair.source, ORDERS, 4)?;
+    pair.until_caught_up(ORDERS)?;
     pair.source.kill(&[1])?;
     pair.run("--stop --force")?;
-    topics::append(&pair.target, ORDERS, 0, 5)?;
-    pair.source.start(Side::Milena, &[1])?;
+    groups::require_offset(&pair.target, "billing", 4)?;
+    pair.kill_target_node(1)?;
+    until("the offset outlasts a restart", || groups::require_offset(&pair.target, "billing", 4))
+}
 
-    mem::swap(&mut pair.source, &mut pair.target);
-    pair.run(&format!("--create {}", pair.config(&pair.source.bootstrap(), "")?))?;
-    pair.launch("--start --topics .*")?.refuses("10 to 12")?;
-    topics::require_logs(&pair.target, ORDERS, &before)?;
+/// The cut-over of `_schemas` refuses beside the source's registry. After a forced one, new ids leave room for the lost ones.
+pub(super) fn registry(pair: &mut Pair) -> Outcome {
+    let address = format!("127.0.0.1:{}", free_port()?);
+    pair.target
+        .node(1)
+        .add_settings(&format!("schema.registry.listener=http://{address}\nauthorizer.class.name=\n"))?;
+    pair.boot()?;
+    topics::create(&pair.source, "_schemas", 1, &[("cleanup.policy", "compact")])?;
+    let member: BaseConsumer = client(&pair.source.bootstrap()).set("group.id", "schema-registry").create()?;
+    member.subscribe(&["_schemas"])?;
+    until("the old registry joins its group", || {
+        member.poll(Duration::from_millis(100));
+        require(member.assignment()?.count() == 1, "an assignment")
+    })?;
+    pair.follow()?;
+    pair.launch("--stop")?.refuses("schema-registry")?;
 
-    tool(&pair.target, "topics --delete --topic orders")?;
-    pair.until_equal(ORDERS)
+    pair.run("--stop --force")?;
+    for (kind, id) in [("string", 100_001), ("long", 100_002)] {
+        let (body, url) =
+            (format!(r#"{{"schema":"\"{kind}\""}}"#), format!("http://{address}/subjects/{kind}/versions"));
+        let mut curl = Command::new("curl");
+        let answer = Running::start(curl.args(["-sS", "--noproxy", "*", "--json", &body, &url]))?.succeeds()?;
+        require(answer.contains(&format!(r#""id":{id}"#)), &format!("the id {id}, not {answer}"))?;
+    }
+    Ok(())
 }
 
 /// One command stops 10,000 topics. Each hundredth has records.

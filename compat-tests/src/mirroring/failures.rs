@@ -6,13 +6,13 @@ use milena_mirror::api::State;
 
 use super::{
     pair::Pair,
-    program::tool,
+    program::{require_words, tool},
     topics::{self, Log, ORDERS, PAYMENTS, Payer},
 };
-use crate::{Outcome, moving::site::Side, testbed::nodes::until, zookeeper::setup::require};
+use crate::{Outcome, moving::site::Side, raw::requests::metadata, testbed::nodes::until, zookeeper::setup::require};
 
 /// A part of the ERROR line about a failed topic.
-const FAILED: &str = "has stopped copying a topic";
+pub(super) const FAILED: &str = "has stopped copying a topic";
 /// The checksum of a batch covers everything after it.
 const CRC: Range<usize> = 17..21;
 
@@ -92,6 +92,83 @@ pub(super) fn lost_abort_marker(pair: &mut Pair) -> Outcome {
     require(keys.first().is_some_and(|key| key == "committed"), &format!("no aborted record in {keys:?}"))
 }
 
+/// A tombstone expires at the source by the old `delete.retention.ms`, and the copy then gets a higher one.
+pub(super) fn raised_retention(pair: &mut Pair) -> Outcome {
+    pair.boot()?;
+    topics::create_table(&pair.source, ORDERS, "3000")?;
+    pair.follow()?;
+    pair.until_equal(ORDERS)?;
+    let copy = pause(pair, ORDERS)?;
+    topics::delete_key_without_trace(&pair.source, ORDERS)?;
+    for site in [&pair.source, &pair.target] {
+        tool(site, "configs --alter --topic orders --add-config delete.retention.ms=86400000")?;
+    }
+    pair.kill_target_node(1)?;
+    fails(pair, ORDERS, &copy, "delete.retention.ms (3000)")
+}
+
+/// The copy is empty and down, while the source returns to a backup and grows past it.
+pub(super) fn restored_source(pair: &mut Pair) -> Outcome {
+    pair.boot_with_orders()?;
+    pair.source.stop(&[1])?;
+    pair.source.save()?;
+    pair.source.start(Side::Milena, &[1])?;
+    topics::append(&pair.source, ORDERS, 0, 10)?;
+    pair.until_equal(ORDERS)?;
+    topics::delete_below(&pair.source, ORDERS, 20)?;
+    pair.until_caught_up(ORDERS)?;
+
+    pair.target.stop(&[1])?;
+    pair.source.stop(&[1])?;
+    pair.source.restore()?;
+    pair.source.start(Side::Milena, &[1])?;
+    (0..2).try_for_each(|_| topics::append(&pair.source, ORDERS, 0, 10))?;
+    pair.errors.declare(&[FAILED]);
+    pair.target.start(Side::Milena, &[1])?;
+    pair.until_state(ORDERS, State::Failed).map(drop)
+}
+
+/// The source gives the name of a topic to another reader. That reader must not get the old copy.
+pub(super) fn lost_topic(pair: &mut Pair) -> Outcome {
+    pair.errors.declare(&[FAILED]);
+    pair.boot_with_orders()?;
+    tool(&pair.source, "topics --delete --topic orders")?;
+    pair.until_state(ORDERS, State::Failed)?;
+    topics::create(&pair.source, ORDERS, 1, &[])?;
+    // The second ACL shows that a round has seen the first.
+    tool(&pair.source, "acls --add --allow-principal User:eve --operation Read --topic orders")?;
+    tool(&pair.source, "acls --add --allow-principal User:ann --operation Read --topic other")?;
+    let acls = until("the ACLs are copied", || {
+        let acls = tool(&pair.target, "acls --list")?;
+        require_words(&acls, &["User:ann"]).map(|()| acls)
+    })?;
+    require(!acls.contains("User:eve"), &format!("no new reader of the old records: {acls}"))
+}
+
+/// `--force` says that it opens a failed topic.
+pub(super) fn forced_failure(pair: &mut Pair) -> Outcome {
+    pair.errors.declare(&[FAILED]);
+    pair.boot_with_orders()?;
+    tool(&pair.source, "topics --delete --topic orders")?;
+    pair.until_state(ORDERS, State::Failed)?;
+    require_words(&pair.run("--stop --force")?, &["FAILED", "deleted the topic"])
+}
+
+/// A client asks for a topic that the mirror has not created yet.
+pub(super) fn automatic_creation(pair: &mut Pair) -> Outcome {
+    pair.target.node(1).add_settings("auto.create.topics.enable=true\n")?;
+    pair.boot()?;
+    pair.run(&format!("--create {}", pair.config(&pair.source.bootstrap(), "")?))?;
+    pair.run("--start --topics orders")?;
+    let request = metadata(&[ORDERS, "own"]).with_allow_auto_topic_creation(true);
+    until("only the other topic is created", || {
+        topics::call(&mut topics::connect(&pair.target)?, 10, &request)?;
+        topics::describe(&pair.target, "own")
+    })?;
+    topics::create(&pair.source, ORDERS, 3, &[])?;
+    pair.until_topic(ORDERS, "it has three partitions", |topic| topic.partitions.len() == 3).map(drop)
+}
+
 /// Pauses the mirror, and returns the copy.
 fn pause(pair: &Pair, topic: &str) -> Outcome<Vec<Log>> {
     pair.run("--pause")?;
@@ -117,6 +194,9 @@ fn fails_and_recovers(pair: &mut Pair, topic: &str, copy: &[Log], words: &str) -
     fails(pair, topic, copy, words)?;
     pair.run(&format!("--recover --topics {topic} --yes"))?;
     pair.until_equal(topic)?;
+    let (exported, count) =
+        (pair.export_to_file(topic)?.len(), copy.iter().map(|log| log.batches.len() * 10).sum::<usize>());
+    require(exported == count, &format!("all {count} records of the copy lie aside, not {exported}"))?;
     pair.run("--verify").map(drop)
 }
 

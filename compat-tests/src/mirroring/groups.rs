@@ -14,7 +14,7 @@ use rdkafka::{
 use super::{
     pair::Pair,
     program::Running,
-    topics::{call, named},
+    topics::{ORDERS, call, named},
 };
 use crate::{
     Outcome,
@@ -91,8 +91,13 @@ fn read_with_librdkafka(site: &Site, group: &str, topic: &str, count: usize) -> 
 
 /// Commits an offset of partition 0, with metadata and a high leader epoch.
 pub(super) fn commit(site: &Site, group: &str, topic: &str, offset: i64) -> Outcome {
+    commit_in(site, group, topic, 0, offset)
+}
+
+/// The same for any partition.
+pub(super) fn commit_in(site: &Site, group: &str, topic: &str, partition: i32, offset: i64) -> Outcome {
     let outsider = Identity { group: group.to_owned(), generation: -1, ..Identity::default() };
-    let row = groups::committed(0, offset).with_committed_leader_epoch(EPOCH_AFTER_MANY_ELECTIONS);
+    let row = groups::committed(partition, offset).with_committed_leader_epoch(EPOCH_AFTER_MANY_ELECTIONS);
     let request = groups::commit(7, &outsider, named(topic), vec![row]);
     until(&format!("{group} commits"), || {
         let answer = call(&mut to_coordinator(&site.bootstrap(), group)?, 7, &request)?;
@@ -132,4 +137,10 @@ pub(super) fn committed(site: &Site, group: &str) -> Outcome<Committed> {
         }
     }
     Ok(committed)
+}
+
+/// The group must have this offset in partition 0 of [`ORDERS`].
+pub(super) fn require_offset(site: &Site, group: &str, offset: i64) -> Outcome {
+    let found = committed(site, group)?.offsets.get(&format!("{ORDERS}-0")).map(|(offset, _)| *offset);
+    require(found == Some(offset), &format!("{group} has the offset {offset}, not {found:?}"))
 }

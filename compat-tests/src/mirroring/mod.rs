@@ -12,6 +12,11 @@ pub(crate) mod pair;
 pub(crate) mod program;
 mod security;
 pub(crate) mod topics;
+mod unseen;
+mod upgrade;
+mod way_back;
+
+use std::path::PathBuf;
 
 use clap::Args;
 
@@ -37,6 +42,9 @@ pub(crate) struct Options {
     /// Each planted bug of a mirror must make the first case fail.
     #[arg(long, conflicts_with = "all")]
     planted: bool,
+    /// Only upgrades a running mirror from this earlier binary.
+    #[arg(long, conflicts_with_all = ["all", "planted"])]
+    from: Option<PathBuf>,
 }
 
 /// The program and the nodes of the source, the nodes of the target, and the test.
@@ -79,8 +87,24 @@ const CASES: &[(&str, Case)] = &[
     ("interrupted-stop", (Side::Kafka, THREE, THREE, cut_over::interrupted)),
     ("force", (Side::Milena, ONE, ONE, cut_over::force)),
     ("late-producer", (Side::Milena, ONE, ONE, cut_over::late_producer)),
-    ("way-back-planned", (Side::Milena, ONE, ONE, cut_over::planned_way_back)),
-    ("way-back-refused", (Side::Milena, ONE, ONE, cut_over::refused_way_back)),
+    ("way-back-planned", (Side::Milena, ONE, ONE, way_back::planned)),
+    ("way-back-after-disaster", (Side::Milena, ONE, ONE, way_back::after_disaster)),
+    ("way-back-after-aborts", (Side::Milena, ONE, ONE, way_back::after_aborts)),
+    ("way-back-too-late", (Side::Milena, CLEANING, CLEANING, way_back::too_late)),
+    ("way-back-acls", (Side::Milena, ONE, ONE, way_back::acls)),
+    ("way-back-no-circle", (Side::Milena, ONE, ONE, way_back::no_circle)),
+    ("stop-paused", (Side::Kafka, ONE, ONE, cut_over::paused)),
+    ("stop-offset-below-start", (Side::Milena, ONE, ONE, cut_over::offset_below_start)),
+    ("stop-registry", (Side::Kafka, ONE, ONE, cut_over::registry)),
+    ("unseen-other-topic", (Side::Milena, ONE, ONE, unseen::other_topic)),
+    ("unseen-coordinator", (Side::Kafka, SHRINKING, ONE, unseen::lost_coordinator)),
+    ("unseen-reset", (Side::Kafka, ONE, ONE, unseen::reset_at_source)),
+    ("same-cluster-id", (Side::Milena, ONE, ONE, unseen::same_cluster_id)),
+    ("raised-retention", (Side::Kafka, CLEANING, ONE, failures::raised_retention)),
+    ("restored-source", (Side::Milena, ONE, ONE, failures::restored_source)),
+    ("lost-topic", (Side::Milena, ONE, ONE, failures::lost_topic)),
+    ("forced-failure", (Side::Milena, ONE, ONE, failures::forced_failure)),
+    ("automatic-creation", (Side::Milena, ONE, ONE, failures::automatic_creation)),
     ("many-topics", (Side::Milena, ONE, ONE, cut_over::many_topics)),
     ("groups-under-kills", (Side::Kafka, THREE, THREE, applications::groups_under_kills)),
     ("share-group", (Side::Kafka, ONE, ONE, applications::share_group)),
@@ -112,6 +136,11 @@ const PLANTED: &[(&str, &str)] = &[
 /// True if all chosen cases pass. They run one at a time: three Kafkas need a whole machine to start.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
     let only = options.only.as_deref();
+    if let Some(earlier) = &options.from {
+        return side_by_side::run_with(1, "mirroring", &[("upgrade", ())], only, |name, ()| {
+            Pair::create(tools, Side::Milena, CLEANING, THREE)?.attempt(name, |pair| upgrade::rolling(pair, earlier))
+        });
+    }
     if !options.planted {
         let cases = if options.all || only.is_some() { CASES } else { &CASES[..1] };
         return side_by_side::run_with(1, "mirroring", cases, only, |name, case| run_case(tools, name, case, ""));

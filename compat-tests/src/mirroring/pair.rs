@@ -1,6 +1,6 @@
 //! A source, a target, and the target's mirror.
 
-use std::{fmt::Write as _, fs, path::Path};
+use std::{fmt::Write as _, fs, path::Path, process::Command};
 
 use bytes::Buf as _;
 use milena_mirror::api::{self, Mirror, Progress, Request, State, Topic};
@@ -146,6 +146,14 @@ impl Pair {
         Ok(mirrors.into_iter().next().ok_or("--describe shows no mirror")?)
     }
 
+    /// Waits until `--describe` prints these words, and returns all that it prints.
+    pub(super) fn until_described(&self, words: &str) -> Outcome<String> {
+        until(&format!("--describe prints \"{words}\""), || {
+            let printed = self.run("--describe")?;
+            require(printed.contains(words), &printed).map(|()| printed)
+        })
+    }
+
     /// Waits until a topic is described like this.
     pub(super) fn until_topic(&self, name: &str, what: &str, holds: impl Fn(&Topic) -> bool) -> Outcome<Topic> {
         until(&format!("{name}: {what}"), || match self.describe()?.topics.into_iter().find(|it| it.name == name) {
@@ -176,6 +184,25 @@ impl Pair {
     pub(crate) fn until_equal(&self, topic: &str) -> Outcome {
         self.until_caught_up(topic)?;
         topics::require_logs(&self.target, topic, &topics::logs(&self.source, topic)?)
+    }
+
+    /// Runs `milena storage aside` on the target's first node, for all that lies aside of a topic there. Returns its output.
+    pub(super) fn export(&self, topic: &str, words: &[&str]) -> Outcome<String> {
+        let aside = || {
+            let mut command = Command::new(&self.target.tools.milena);
+            command.args(["storage", "aside", "--config"]).arg(self.target.node(1).properties());
+            command
+        };
+        let list = Running::start(&mut aside())?.succeeds()?;
+        let paths = list.split_whitespace().filter(|word| word.contains(&format!("/{topic}-")));
+        Running::start(aside().arg("--export").args(paths).args(words))?.succeeds()
+    }
+
+    /// The lines of such an export to a file.
+    pub(super) fn export_to_file(&self, topic: &str) -> Outcome<Vec<serde_json::Value>> {
+        let file = self.dir().join(format!("{topic}.jsonl"));
+        self.export(topic, &["--to-file", &file.to_string_lossy()])?;
+        Ok(fs::read_to_string(file)?.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
     }
 
     /// Runs `--stop`, which may end only when all topics are stopped.

@@ -51,6 +51,12 @@ impl Running {
         require(said.contains(words), &format!("{command} prints \"{words}\", not:\n{}", last_lines(said.lines())))
     }
 
+    /// Waits for any exit code, and returns the standard output.
+    pub(super) fn output(mut self) -> Outcome<String> {
+        until_within(PATIENCE, "its end", || Ok(self.child.try_wait()?.ok_or("it still runs")?))?;
+        Ok(fs::read_to_string(&self.stdout)?)
+    }
+
     /// Waits for this exit code, and returns the standard output and the standard error.
     pub(crate) fn ends_with(mut self, code: i32) -> Outcome<(String, String)> {
         let ended = until_within(PATIENCE, "its end", || Ok(self.child.try_wait()?.ok_or("it still runs")?));
@@ -79,6 +85,11 @@ impl Drop for Running {
 /// Runs one of Milena's tools against a cluster, and returns its output.
 pub(crate) fn tool(site: &Site, words: &str) -> Outcome<String> {
     Running::milena(&site.tools, &site.bootstrap(), words)?.succeeds()
+}
+
+/// Fails unless the text has all these words.
+pub(super) fn require_words(text: &str, words: &[&str]) -> Outcome {
+    words.iter().try_for_each(|words| require(text.contains(words), &format!("\"{words}\" in:\n{text}")))
 }
 
 /// Fails if the text has the password or a private key.

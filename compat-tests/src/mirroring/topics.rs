@@ -280,6 +280,32 @@ pub(super) fn require_payments(site: &Site, expected: &[&str]) -> Outcome {
     require(keys == expected, &format!("the committed payments {expected:?}, not {keys:?}"))
 }
 
+/// Creates a topic whose cleaner runs all the time, and writes the key `deleted` to it.
+pub(super) fn create_table(site: &Site, topic: &str, delete_retention_ms: &str) -> Outcome {
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("delete.retention.ms", delete_retention_ms),
+        ("segment.ms", "100"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+    ];
+    create(site, topic, 1, &configs)?;
+    append_batch(site, topic, 0, &orders(1).keyed("deleted")).map(drop)
+}
+
+/// Writes a tombstone for that key, and waits until the cleaner has removed both.
+pub(super) fn delete_key_without_trace(site: &Site, topic: &str) -> Outcome {
+    let producer: BaseProducer = client(&site.bootstrap()).create()?;
+    producer.send(BaseRecord::<str, str, ()>::to(topic).key("deleted")).map_err(|(error, _)| error)?;
+    producer.flush(PATIENCE)?;
+    until("the cleaner removes the tombstone", || {
+        // Each record closes a segment for the cleaner.
+        std::thread::sleep(Duration::from_millis(200));
+        append_batch(site, topic, 0, &orders(1).keyed("other"))?;
+        let batches = logs(site, topic)?.swap_remove(0).batches;
+        require(!batches.iter().any(|batch| batch.windows(7).any(|bytes| bytes == b"deleted")), "no record of the key")
+    })
+}
+
 /// A transactional producer of [`PAYMENTS`]. Each of its transactions has one record.
 pub(super) struct Payer(BaseProducer);
 

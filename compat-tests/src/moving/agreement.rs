@@ -27,6 +27,7 @@ use super::{
 use crate::{
     Outcome,
     cluster::CLUSTER_ID,
+    mirroring::program::tool,
     raw::Batch,
     zookeeper::setup::{require, until},
 };
@@ -80,12 +81,17 @@ pub(super) fn longer_log_of_a_lower_epoch(site: &mut Site) -> Outcome {
 
 /// Node 1 has lost its metadata log, or its whole disk.
 pub(super) fn empty_voter(site: &mut Site) -> Outcome {
-    for lost in ["__cluster_metadata-0", ""] {
-        site.restore()?;
-        fs::remove_dir_all(site.node(1).data_dir().join(lost))?;
-        serve(site, Milena, ALL, ACKNOWLEDGED).map_err(|error| format!("without data/{lost}: {error}"))?;
-    }
-    Ok(())
+    fs::remove_dir_all(site.node(1).data_dir().join("__cluster_metadata-0"))?;
+    serve(site, Milena, ALL, ACKNOWLEDGED).map_err(|error| format!("without its metadata: {error}"))?;
+
+    // With min.insync.replicas=1, the partitions that node 1 has led last wait for its disk, until the operator gives that up.
+    site.restore()?;
+    fs::remove_dir_all(site.node(1).data_dir())?;
+    site.launch(Milena, ALL)?;
+    until(|| require(tool(site, "cluster list-endpoints")?.lines().count() > ALL.len(), "all brokers are unfenced"))?;
+    until(|| tool(site, "leader-election --election-type unclean --all-topic-partitions"))?;
+    require_records(site, ACKNOWLEDGED)?;
+    site.stop(ALL)
 }
 
 /// Kafka was killed after it had committed a topic, and before any broker had created its log.

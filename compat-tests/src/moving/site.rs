@@ -399,7 +399,7 @@ impl Site {
     }
 
     /// Keeps a copy of the directories and files.
-    pub(super) fn save(&self) -> Outcome {
+    pub(crate) fn save(&self) -> Outcome {
         self.members.iter().try_for_each(|Member { node, .. }| {
             fs::copy(node.properties(), node.scratch_dir().join("file"))?;
             files::replace(&node.scratch_dir().join("data"), &node.data_dir())
@@ -407,7 +407,7 @@ impl Site {
     }
 
     /// Kills all processes, and goes back to the copy.
-    pub(super) fn restore(&mut self) -> Outcome {
+    pub(crate) fn restore(&mut self) -> Outcome {
         self.kill(&self.all())?;
         self.members.iter().try_for_each(|Member { node, .. }| {
             fs::copy(node.scratch_dir().join("file"), node.properties())?;

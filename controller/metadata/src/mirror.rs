@@ -85,6 +85,29 @@ pub struct MirroredPartition {
     pub joins_at: Option<i64>,
     /// The newest end of the source that the copy is known to have reached, or the beginning of the copy.
     pub reached: Option<Reached>,
+    /// The smallest `delete.retention.ms` with which the source has compacted since `reached`.
+    pub tombstones_ms: Option<i64>,
+    /// For a topic that had records before it was mirrored: where they ended.
+    pub joined_at: Option<i64>,
+    /// From this offset on, the source may lack the records. It has the earlier ones, except for their open transactions.
+    pub own_from: Option<i64>,
+    /// How the copy has ended. Older records of a stop lack it.
+    pub parting: Option<Parting>,
+}
+
+/// Where and when a stopped partition has left its source.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Parting {
+    /// Consumers of both clusters get the same records below this offset. A transaction that the stop has aborted begins here.
+    pub shared_end: i64,
+    /// The source's batches end here. The abort markers of a forced stop follow.
+    pub copied_end: i64,
+    /// The log start offset at the stop.
+    pub log_start: i64,
+    /// By this cluster's clocks. No client has written here earlier.
+    pub at_ms: i64,
+    /// Whether the source may have had more records.
+    pub is_forced: bool,
 }
 
 /// The source ended at `offset` at the time `at_ms`, and everything below is committed here.
@@ -123,7 +146,7 @@ pub enum MirrorChange {
     SetState { topics: Vec<Uuid>, state: MirrorState, rules: Vec<Rule> },
     /// Fails each topic with its reason, unless it is forced or stopped.
     Fail(Vec<(Uuid, Arc<str>)>),
-    /// Deletes these failed topics.
+    /// Removes these failed topics. Their brokers set the logs aside.
     Recover(Vec<Uuid>),
     /// What a leader has found. A report from another leadership is ignored.
     Report { broker_id: i32, broker_epoch: i64, reports: Vec<PartitionReport> },
@@ -142,8 +165,23 @@ pub struct SourceTopic {
     pub partitions: i32,
     /// The configs of a topic that is created.
     pub configs: BTreeMap<String, String>,
-    /// Takes over this cluster's own topic with this id, whose partitions must end at these offsets.
-    pub joins: Option<(Uuid, Vec<i64>)>,
+    /// Takes over this cluster's own topic.
+    pub joins: Option<Join>,
+}
+
+/// A topic of this cluster, of which the source has a stopped copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Join {
+    /// Its id here.
+    pub topic_id: Uuid,
+    /// Where each partition must end.
+    pub offsets: Vec<i64>,
+    /// When the source stopped its copy, or 0 if that is unknown.
+    pub stopped_at_ms: i64,
+    /// The ACLs of this cluster that follow the source from now on.
+    pub acls: Vec<crate::acl::Acl>,
+    /// If the logs do not end at `offsets`: the reason with which the topic fails at once, and `own_from` of each partition.
+    pub divergence: Option<(Arc<str>, Vec<i64>)>,
 }
 
 /// What the leader of one partition has found.
@@ -164,10 +202,10 @@ pub struct PartitionReport {
 pub enum Finding {
     /// The log ends at `joins_at`, with the source's batch.
     Joined,
-    /// The copy has come this far.
-    Reached(Reached),
+    /// The copy has come this far. The second value is `tombstones_ms`.
+    Reached(Reached, Option<i64>),
     /// The log ends here, everything is committed, and this leadership appends no more. Raises the leader epoch.
-    Ended(i64),
+    Ended(i64, Option<Parting>),
 }
 
 /// The answer to a [`ChangeMirror`].

@@ -1,7 +1,7 @@
 //! The steps of parts that are more than a command line.
 
 use crate::{
-    alone::{UPGRADES_FROM, container_tests, earlier_build},
+    alone::{FIRST_WITH_MIRRORS, UPGRADES_FROM, container_tests, earlier_build},
     architecture::Architecture,
     arm64,
     gate::{Entry, Gate},
@@ -28,7 +28,12 @@ pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     let (mut builds, mut upgrades) = (Vec::new(), Vec::new());
     for commit in UPGRADES_FROM {
         let ((build, binary), mut upgrade) = (earlier_build(commit)?, setup.command("compat upgrade --from")?);
-        upgrade.arg(binary);
+        upgrade.arg(&binary);
+        if commit == FIRST_WITH_MIRRORS {
+            let mut mirrors = setup.command("compat mirroring --from")?;
+            mirrors.arg(binary);
+            upgrades.push(job(&format!("a mirror of {commit} goes on"), mirrors));
+        }
         builds.push(job(&format!("build of {commit}"), build));
         upgrades.push(job(&format!("rolling upgrade from {commit}"), upgrade));
     }

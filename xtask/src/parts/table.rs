@@ -96,7 +96,7 @@ pub(crate) const PARTS: &[Part] = &[
         tools: &[Librdkafka, Kafka],
         input: TestBuild,
         covers: "protocol broker/storage broker/partition broker/replica broker/server broker/coordinator controller \
-                 xtask/src/alone compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
+                 broker/mirror xtask/src/alone compat-tests/src/mirroring/upgrade compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
         minutes: 25,
         steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
     },

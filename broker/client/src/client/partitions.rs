@@ -52,6 +52,8 @@ pub mod timestamp {
     pub const LATEST: i64 = -1;
     /// The first offset.
     pub const EARLIEST: i64 = -2;
+    /// The first offset on the leader's disk.
+    pub const EARLIEST_LOCAL: i64 = -4;
 }
 
 /// What ListOffsets says about one partition: the offset, -1 if there is none.

@@ -49,7 +49,10 @@ pub struct Record {
     pub value: Option<Vec<u8>>,
     /// The name and the value of each header.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
-    timestamp: i64,
+    /// Milliseconds since 1970.
+    pub timestamp: i64,
+    /// The partition. Without one, or if the topic lacks it, the partitioner chooses.
+    pub partition: Option<usize>,
     created: Instant,
 }
 
@@ -81,6 +84,7 @@ impl Record {
             value,
             headers: Vec::new(),
             timestamp: jiff::Timestamp::now().as_millisecond(),
+            partition: None,
             created: Instant::now(),
         }
     }
@@ -216,7 +220,9 @@ impl Producer {
             let result = Err(Error::local("RecordTooLargeException", message));
             return self.outcomes.push(Outcome { records: vec![record.sent()], result });
         }
-        let partition = self.partitioner.choose(record.key.as_deref(), record.bytes(), &self.leaders);
+        let named = record.partition.filter(|partition| *partition < self.leaders.len());
+        let partition =
+            named.unwrap_or_else(|| self.partitioner.choose(record.key.as_deref(), record.bytes(), &self.leaders));
         self.queues.entry(partition).or_default().append(record, &self.config);
     }
 

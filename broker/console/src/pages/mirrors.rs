@@ -5,7 +5,7 @@ use std::time::Duration;
 use maud::{Markup, html};
 use milena_client::{
     Error,
-    mirrors::{Group, Mirror, State, Topic},
+    mirrors::{Comparison, Group, Mirror, State, Subject, Topic},
 };
 use tokio::time::timeout;
 
@@ -14,7 +14,7 @@ use crate::{
     view::{
         self, badge,
         frame::heading,
-        text::{Lines, Text, count, counted, span},
+        text::{Lines, Text, count, span},
     },
     visit::{Visit, link},
 };
@@ -100,6 +100,10 @@ fn details(visit: &Visit<'_>, mirror: &Mirror) -> Markup {
     let topics: Vec<_> = mirror.topics.iter().filter(|topic| view::is_wanted(visit, &[&topic.name])).collect();
     let groups: Vec<_> = mirror.groups.iter().filter(|group| view::is_wanted(visit, &[&group.name])).collect();
     let (troubles, more_troubles) = view::first(&mirror.troubles);
+    // The tables show records and single groups.
+    let mut unseen = mirror.unseen();
+    unseen.retain(|it| it.subject != Subject::Records && (it.subject != Subject::Groups || it.name.is_none()));
+    let (unseen, more_unseen) = view::first(&unseen);
     html! {
         section.card {
             header {
@@ -110,6 +114,8 @@ fn details(visit: &Visit<'_>, mirror: &Mirror) -> Markup {
                 p.notice.warn { @if let Some(topic) = &trouble.topic { (Text(topic)) ": " } (Lines(&trouble.message)) }
             }
             (more_troubles)
+            @for unseen in unseen { p.notice { (badge("warn", "not seen")) " " (Text(&unseen.to_string())) } }
+            (more_unseen)
             @if !mirror.missing_users.is_empty() {
                 p.notice { "These users have no SCRAM credential here: " (Text(&mirror.missing_users.join(", "))) }
             }
@@ -151,15 +157,13 @@ fn group_table(groups: &[&Group]) -> Markup {
     let rows = html! {
         @for group in shown { tr {
             td { a.name href=(link("group", &[("id", &group.name)])) { (Text(&group.name)) } }
-            td {
-                @if group.has_members {
-                    (badge("plain", "has members here"))
-                } @else if group.partitions_behind > 0 {
-                    (badge("warn", format!("behind in {}", counted(group.partitions_behind, "partition"))))
-                } @else if group.partitions_ahead > 0 {
-                    (badge("plain", format!("ahead in {}", counted(group.partitions_ahead, "partition"))))
-                } @else {
-                    (badge("good", "copied"))
+            td.wrap {
+                @match group.offsets() {
+                    Comparison::Equal => (badge("good", "copied")),
+                    Comparison::Different(text) => {
+                        (badge(if group.has_members { "plain" } else { "warn" }, "different")) " It " (Text(&text))
+                    },
+                    Comparison::NotSeen(_) => (badge("warn", "not seen")),
                 }
             }
             td.number { (span(group.age_ms as f64)) " ago" }

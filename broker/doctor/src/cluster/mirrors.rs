@@ -1,8 +1,10 @@
 //! Checks the mirrors of a cluster. Without a mirror, the report does not name this check.
 
+use std::collections::BTreeSet;
+
 use milena_client::{
     Client,
-    mirrors::{Mirror, Request, State, Topic},
+    mirrors::{Mirror, Request, State, Subject, Topic},
 };
 
 use super::{LONG, SHORT, layout::Layout, within};
@@ -41,6 +43,13 @@ fn judge(mirrors: &[Mirror]) -> Vec<Finding> {
             let topic = trouble.topic.as_ref().map(|topic| format!(", topic {topic}")).unwrap_or_default();
             seen.add(&kinds::MIRROR_TROUBLE, format!("mirror {}{topic}: {}", mirror.name, trouble.message), []);
         }
+        // Records, and the configs of paused and failed topics, have findings of their own.
+        let held: BTreeSet<_> = mirror.topics.iter().filter(|it| !it.is_copied()).map(|it| &it.name).collect();
+        for unseen in mirror.unseen().iter().filter(|unseen| unseen.subject != Subject::Records) {
+            if unseen.subject != Subject::Configs || unseen.name.as_ref().is_none_or(|name| !held.contains(name)) {
+                seen.add(&kinds::MIRROR_NOT_SEEN, format!("mirror {}, {unseen}", mirror.name), []);
+            }
+        }
         for topic in &mirror.topics {
             judge_topic(&mut seen, &mirror.name, topic);
         }
@@ -66,7 +75,7 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
             let evidence = format!("{place} is STOPPING{ending}; partitions that refuse producers: {count}");
             seen.add(&kinds::MIRROR_STOPPING, evidence, command("--stop"));
         }
-        State::Paused => seen.add(&kinds::MIRROR_PAUSED, place.clone(), command("--resume")),
+        State::Paused => seen.add(&kinds::MIRROR_PAUSED, place.clone(), command("--verify")),
         State::Mirroring | State::Stopped => {}
     }
 
@@ -99,7 +108,7 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
 
 #[cfg(test)]
 mod tests {
-    use milena_client::mirrors::{Partition, Progress, Trouble};
+    use milena_client::mirrors::{Comparison::Equal, Group, Partition, Progress, Trouble};
 
     use super::*;
     use crate::report::ids;
@@ -111,8 +120,15 @@ mod tests {
     fn findings(state: State, progress: Option<Progress>) -> Vec<Finding> {
         let partition =
             Partition { stop_offset: (state == State::Stopped).then_some(9), progress, ..Partition::default() };
-        let topic = Topic { name: "a.b".to_owned(), state, partitions: vec![partition], ..Topic::default() };
-        judge(&[Mirror { name: "old".to_owned(), topics: vec![topic], ..Mirror::default() }])
+        let topic = Topic {
+            name: "a.b".to_owned(),
+            state,
+            partitions: vec![partition],
+            configs: Some(Equal),
+            ..Topic::default()
+        };
+        let (group_list, acls) = (Some(Equal), Some(Equal));
+        judge(&[Mirror { name: "old".to_owned(), topics: vec![topic], group_list, acls, ..Mirror::default() }])
     }
 
     #[track_caller]
@@ -146,6 +162,12 @@ mod tests {
     #[test]
     fn a_command_matches_only_its_topic() {
         let expected = r"milena cluster-mirrors $SERVERS --mirror old --resume --topics 'a\.b'";
-        assert_eq!(findings(State::Paused, None)[0].commands, [expected]);
+        assert_eq!(findings(State::Failed, None)[0].commands, [expected]);
+    }
+
+    #[test]
+    fn a_group_that_was_not_seen_is_reported() {
+        let groups = vec![Group { is_unseen: true, ..Group::default() }];
+        assert_eq!(ids(&judge(&[Mirror { groups, ..Mirror::default() }])), ["mirror-not-seen"]);
     }
 }

@@ -7,7 +7,7 @@ kinds! {
         title: "A mirrored topic has failed",
         consequence: "Nothing more is copied into it. The copy keeps its records, and refuses producers.",
         cure: "If the cause has passed, resume the topic. Otherwise --stop --force keeps the copy and makes it \
-            writable, and --recover deletes it and copies the topic again.",
+            writable, and --recover sets it aside and copies the topic again.",
     }
     MIRROR_LATE_RECORDS "mirror-late-records" Error {
         title: "The source has records beyond the cut-over",
@@ -44,6 +44,12 @@ kinds! {
     MIRROR_PAUSED "mirror-paused" Note {
         title: "A mirrored topic is paused",
         consequence: "The copy falls behind. The topic fails if the source's retention passes its end.",
-        cure: "Resume it.",
+        cure: "Resume it, unless the pause saves records that the source has deleted: a resumed copy deletes them too. \
+            --stop --force keeps them.",
+    }
+    MIRROR_NOT_SEEN "mirror-not-seen" Note {
+        title: "A mirror has not seen everything that it copies",
+        consequence: "These group offsets, configs or ACLs may differ from those of the source.",
+        cure: "Correct the cause in the evidence, or compare them yourself before a cut-over.",
     }
 }

@@ -205,14 +205,24 @@ impl PartitionCopy {
             return Ok(None);
         }
 
+        if self.has_lost_history(served) {
+            let (theirs, ours) = (served.start, local.start);
+            let reason = format!(
+                "the source starts at offset {theirs}, although it had deleted all records below {ours}: it may have been restored"
+            );
+            self.fail_if_certain(reason, now);
+            return Ok(None);
+        }
+
         self.checked = Some(ask.route);
         self.routing.trust();
         if self.terms.stored.joins_at.is_some() {
             self.enter(Phase::Joined);
             return Ok(None);
         }
-        if let Some(reason) = self.late_gap(served, batches, is_exhausted)? {
-            self.fail(reason);
+        let at_the_end = (is_exhausted && end > local.end).then_some(local.end..end);
+        let gap = if local.is_empty() { None } else { batches::first_gap(batches, local.end)?.or(at_the_end) };
+        if gap.is_some_and(|gap| !self.may_cross(gap, served)) {
             return Ok(None);
         }
         self.source_start = served.start.min(fetch.offset);
@@ -247,8 +257,8 @@ impl PartitionCopy {
     /// Counts an answer without records below the source's end, and returns whether a gap is proven. An answer is also empty if
     /// the source reads its tier or has no room left. So only idle answers for a compacted topic, which has no tier, count.
     fn proves_gap(&mut self, served: &Served<'_>) -> bool {
-        let &Served { fetch, end, is_idle, now, .. } = served;
-        if self.terms.delete_retention_ms.is_none() {
+        let &Served { fetch, end, is_idle, local, now, .. } = served;
+        if self.tombstones_ms(self.reached(local)).is_none() {
             return false;
         }
         let known = self.gap.filter(|gap| (gap.offset, gap.source_end) == (fetch.offset, end));
@@ -261,29 +271,46 @@ impl PartitionCopy {
         gap.proofs >= PROOFS
     }
 
-    /// The reason to fail, if the source may have removed a tombstone or a marker that our records need.
-    fn late_gap(
-        &self,
-        served: &Served<'_>,
-        batches: &[Batch<'_>],
-        is_exhausted: bool,
-    ) -> Result<Option<String>, String> {
-        let &Served { end, local, now, .. } = served;
-        let Some(retention_ms) = self.terms.delete_retention_ms else { return Ok(None) };
-        let is_in_time = self.reached(local).is_some_and(|it| now.wall_ms.saturating_sub(it.at_ms) < retention_ms);
-        if is_in_time || local.is_empty() || planted::is(Bug::CopyAcrossLateGap) {
-            return Ok(None);
+    /// An empty log has no batch to compare. But it has its log start from the source, so the source cannot start lower.
+    fn has_lost_history(&self, served: &Served<'_>) -> bool {
+        let &Served { fetch, start, local, .. } = served;
+        let is_own_start = self.terms.stored.joined_at.is_some_and(|joined_at| local.start <= joined_at);
+        local.is_empty()
+            && !self.is_new
+            && !is_own_start
+            && fetch.last_fetched_epoch < 0
+            && (0..local.start).contains(&start)
+    }
+
+    /// Whether the copy goes on across a gap. It waits for the source's configs, or fails if the source may have removed a tombstone
+    /// or a marker that our records need.
+    fn may_cross(&mut self, gap: Range<Offset>, served: &Served<'_>) -> bool {
+        let &Served { ask, local, now, .. } = served;
+        if !self.past.on_gap(ask.at) {
+            let refusal = self.past.refusal.as_ref();
+            self.trouble =
+                refusal.map(|reason| format!("the source has a gap, and its configs cannot be read: {reason}"));
+            self.rests_until_ms = now.steady_ms + GAP_PAUSE_MS;
+            return false;
         }
 
-        let at_the_end = (is_exhausted && end > local.end).then_some(local.end..end);
-        Ok(batches::first_gap(batches, local.end)?.or(at_the_end).map(|gap| {
-            format!(
-                "the source has compacted the offsets {} to {}, and the copy is more than delete.retention.ms ({retention_ms}) \
-                 behind: it may have missed tombstones or transaction markers",
-                gap.start,
-                gap.end - 1
-            )
-        }))
+        // A gap above an earlier end of the source proves a compaction, even if no reading has seen that policy.
+        let reached = self.reached(local);
+        let is_new = self.lag.has_been_complete || self.terms.stored.reached.is_some_and(|it| it.offset > 0);
+        let unseen = self.past.current().filter(|_| is_new).map(|cleanup| cleanup.delete_retention_ms);
+        let Some(retention_ms) = self.tombstones_ms(reached).or(unseen) else { return true };
+        if reached.is_some_and(|it| now.wall_ms.saturating_sub(it.at_ms) < retention_ms)
+            || planted::is(Bug::CopyAcrossLateGap)
+        {
+            return true;
+        }
+        self.fail(format!(
+            "the source has compacted the offsets {} to {}, and the copy is more than delete.retention.ms ({retention_ms}) behind: \
+             it may have missed tombstones or transaction markers",
+            gap.start,
+            gap.end - 1
+        ));
+        false
     }
 
     fn on_bounds(&mut self, ask: &Ask, bounds: Range<Offset>, log_end: Option<Offset>, local: Local, now: Now) {
@@ -301,12 +328,7 @@ impl PartitionCopy {
             let last = local.end - 1;
             let reason =
                 format!("the source ends at offset {end}, and only this cluster has the offsets {end} to {last}");
-            if self.routing.is_certain() && !planted::is(Bug::IgnoreSourceDivergence) {
-                self.fail(reason);
-            } else {
-                self.routing.doubt_leader(now.steady_ms);
-                self.start_over(reason, now);
-            }
+            self.fail_if_certain(reason, now);
         } else if let Some(offset) = refused.filter(|offset| *offset >= start) {
             // The source also refuses the offset if it does not know `last_fetched_epoch`.
             self.last_epoch = None;
@@ -338,6 +360,16 @@ impl PartitionCopy {
             && self.checked == Some(ask.route)
             && self.committed_up_to(local) == end
             && !local.has_open_transaction
+    }
+
+    /// The broker that has answered may be a former leader.
+    fn fail_if_certain(&mut self, reason: String, now: Now) {
+        if self.routing.is_certain() && !planted::is(Bug::IgnoreSourceDivergence) {
+            self.fail(reason);
+        } else {
+            self.routing.doubt_leader(now.steady_ms);
+            self.start_over(reason, now);
+        }
     }
 
     fn diverge(&mut self, ask: &Ask, reason: String) {

@@ -1,11 +1,13 @@
 //! What a copy does besides asking the source: work on our own log, reports to the controller, and what operators see.
 
 use bytes::BytesMut;
-use milena_metadata::mirror::{Finding, MirrorState, Reached};
+use milena_metadata::mirror::{Finding, MirrorState, Parting, Reached};
 use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::planted::{self, Bug};
 
 use super::{Local, Now, PartitionCopy, Phase, batches};
-use crate::api::{Progress, Transaction};
+use crate::api::{Progress, Topic, Transaction};
+use crate::way_back::follows_back;
 
 /// The shortest pause between two reports.
 const REPORT_MIN_MS: i64 = 1_000;
@@ -13,6 +15,8 @@ const REPORT_MIN_MS: i64 = 1_000;
 const REPORT_MAX_MS: i64 = 3_600_000;
 /// A copy with less lag than this gets no warning, however short `delete.retention.ms` is.
 const WARNING_MIN_MS: i64 = 2_000;
+/// The pause between two questions whether the source mirrors a stopped partition.
+const WHO_WROTE_PAUSE_MS: i64 = 10_000;
 
 /// Work on our own log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,48 +102,78 @@ impl PartitionCopy {
         self.aborted_transactions.extend_from_slice(aborted);
     }
 
+    /// Takes the first offset of the transactions that this or an earlier leader has aborted, and that of their markers.
+    pub fn on_last_aborts(&mut self, offsets: (Offset, Offset)) {
+        self.aborts = Some(offsets);
+    }
+
     /// What to report to the controller now. The finding is returned again later, until the metadata has it.
     pub fn finding(&mut self, local: Local, now: Now) -> Option<Finding> {
         if now.steady_ms < self.reports_at_ms || self.terms.stored.stop_offset.is_some() {
             return None;
         }
-        let stored = self.terms.stored.reached;
-        let is_newer = |new: &Reached| stored.is_none_or(|old| (old.offset, old.at_ms) < (new.offset, new.at_ms));
         let finding = match self.phase {
-            Phase::Closed(end) => (local.high_watermark >= end).then_some(Finding::Ended(end)),
+            Phase::Closed(end) => {
+                (local.high_watermark >= end).then(|| Finding::Ended(end, Some(self.parting(end, local, now))))
+            }
             Phase::Joined => {
-                // The source has been compacting since its own stop, and not only since this mirror began.
+                // An older source does not say when it has stopped. Its own records are newer than our last batch.
+                let is_unknown = self.terms.stored.reached.is_none_or(|stored| stored.at_ms == 0);
                 let parted = Reached { offset: local.end, at_ms: self.last_timestamp };
-                let is_compacted = self.terms.delete_retention_ms.is_some();
-                Some(if is_compacted && is_newer(&parted) { Finding::Reached(parted) } else { Finding::Joined })
+                let reports = is_unknown && parted.at_ms > 0;
+                Some(if reports { Finding::Reached(parted, self.tombstones_ms(None)) } else { Finding::Joined })
             }
-            _ => {
-                let interval_ms = (self.terms.delete_retention_ms? / 10).clamp(REPORT_MIN_MS, REPORT_MAX_MS);
-                let is_due =
-                    |new: &Reached| stored.is_none_or(|old| new.at_ms.saturating_sub(old.at_ms) >= interval_ms);
-                let reached = self.lag.reached().filter(|new| new.offset <= local.high_watermark);
-                reached.filter(is_newer).filter(is_due).map(Finding::Reached)
-            }
+            _ if self.terms.state == MirrorState::Forced => None,
+            _ => self.news(local),
         }?;
         self.reports_at_ms = now.steady_ms + REPORT_MIN_MS;
         Some(finding)
     }
 
-    /// Whether the source has records after the stop offset, and it is not known yet whether it mirrors them from this cluster.
-    pub fn asks_who_wrote(&self, now: Now) -> bool {
-        let behind_stop = self.terms.stored.stop_offset.zip(self.lag.recent_end(now));
-        self.is_followed_back.is_none() && behind_stop.is_some_and(|(stop_offset, end)| end > stop_offset)
+    fn parting(&self, end: Offset, local: Local, now: Now) -> Parting {
+        let aborts = self.aborts.filter(|_| !planted::is(Bug::PartAtStopOffset));
+        let (shared_end, copied_end) = aborts.unwrap_or((end, end));
+        let log_start = if planted::is(Bug::KeepOffsetsBelowStart) { 0 } else { local.start };
+        Parting { shared_end, copied_end, log_start, at_ms: now.wall_ms, is_forced: self.aborts.is_some() }
     }
 
-    /// Stores whether the source mirrors those records from this cluster.
-    pub fn on_followed_back(&mut self, is_followed_back: bool) {
-        (self.is_followed_back, self.has_warned) = (Some(is_followed_back), false);
+    /// What the next leader needs to judge a gap, if the metadata has an older `Reached` or a longer `delete.retention.ms`.
+    fn news(&self, local: Local) -> Option<Finding> {
+        let stored = self.terms.stored;
+        let known_ms = self.tombstones_ms(stored.reached);
+        let interval_ms = known_ms.map_or(REPORT_MAX_MS, |ms| (ms / 10).clamp(REPORT_MIN_MS, REPORT_MAX_MS));
+        let is_due = |new: &Reached| {
+            let is_newer =
+                |old: Reached| old.offset <= new.offset && new.at_ms.saturating_sub(old.at_ms) >= interval_ms;
+            (known_ms.is_some() || self.lag.has_been_complete) && stored.reached.is_none_or(is_newer)
+        };
+        if let Some(reached) = self.lag.reached().filter(|new| new.offset <= local.high_watermark).filter(is_due) {
+            return Some(Finding::Reached(reached, self.tombstones_ms(Some(reached))));
+        }
+        let is_shorter = known_ms.is_some_and(|known| stored.tombstones_ms.is_none_or(|stored| known < stored));
+        Some(Finding::Reached(stored.reached.filter(|_| is_shorter)?, known_ms))
+    }
+
+    /// Whether to ask if the source mirrors this partition from this cluster: it has later records, or another topic of this name.
+    pub fn asks_who_wrote(&self, now: Now) -> bool {
+        let Some(stop_offset) = self.terms.stored.stop_offset else { return false };
+        let has_changed = self.routing.has_doubt() || self.lag.recent_end(now).is_some_and(|end| end > stop_offset);
+        has_changed && self.is_followed_back != Some(true) && now.steady_ms >= self.asks_who_wrote_at_ms
+    }
+
+    /// Takes the source's copy of this topic, if it has one.
+    pub fn on_copy_at_source(&mut self, copy: Option<&Topic>, index: i32, now: Now) {
+        let stored = self.terms.stored;
+        let Some(stop_offset) = stored.stop_offset else { return };
+        let follows = |copy| follows_back(copy, index, stop_offset, stored.parting.map(|parting| parting.at_ms));
+        self.is_followed_back = Some(copy.is_some_and(follows));
+        self.asks_who_wrote_at_ms = now.steady_ms + WHO_WROTE_PAUSE_MS;
     }
 
     /// The next warning to log, if any.
     pub fn notice(&mut self, local: Local, now: Now) -> Option<Notice> {
         let notice = match self.is_followed_back {
-            Some(false) => Some(Notice::LateRecords),
+            Some(false) if self.lag.source_end() > self.terms.stored.stop_offset => Some(Notice::LateRecords),
             _ => self.threat(local, now).map(|_| Notice::FallsBehind),
         };
         let has_warned = std::mem::replace(&mut self.has_warned, notice.is_some());
@@ -158,9 +192,9 @@ impl PartitionCopy {
         let recent_end = self.lag.recent_end(now);
         if let Some(stop_offset) = self.terms.stored.stop_offset {
             let late_records = match self.is_followed_back {
-                Some(true) => Some(0),
-                Some(false) => known.source_end.map(|end| (end - stop_offset).max(0)),
-                None => recent_end.filter(|end| *end <= stop_offset).map(|_| 0),
+                Some(true) => return Progress { late_records: Some(0), trouble: None, ..known },
+                Some(false) if known.source_end > Some(stop_offset) => known.source_end.map(|end| end - stop_offset),
+                _ => recent_end.filter(|end| *end <= stop_offset).map(|_| 0),
             };
             return Progress { late_records, ..known };
         }
@@ -169,8 +203,8 @@ impl PartitionCopy {
         let age_ms = self.lag.reached().map(|reached| now.wall_ms.saturating_sub(reached.at_ms).max(1));
         let threat = self.threat(local, now).map(|(behind_ms, retention_ms)| {
             format!(
-                "the copy is {behind_ms} ms behind, and a gap fails it after {retention_ms} ms: let it catch up, or raise \
-                 delete.retention.ms at the source"
+                "the copy is {behind_ms} ms behind, and a gap fails it after {retention_ms} ms: let it catch up; a higher \
+                 delete.retention.ms at the source counts only after that"
             )
         });
         let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).collect();
@@ -186,8 +220,8 @@ impl PartitionCopy {
 
     /// The copy's lag and `delete.retention.ms`, if the lag has reached half of that time.
     fn threat(&self, local: Local, now: Now) -> Option<(i64, i64)> {
-        let retention_ms = self.terms.delete_retention_ms?;
-        let behind_ms = now.wall_ms.saturating_sub(self.reached(local)?.at_ms);
+        let reached = self.reached(local)?;
+        let (retention_ms, behind_ms) = (self.tombstones_ms(Some(reached))?, now.wall_ms.saturating_sub(reached.at_ms));
         let may_go_on = self.terms.copies() || self.terms.state == MirrorState::Paused;
         let is_near = behind_ms >= (retention_ms / 2).max(WARNING_MIN_MS);
         (may_go_on && is_near && !local.is_empty()).then_some((behind_ms, retention_ms))

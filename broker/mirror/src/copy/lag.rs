@@ -20,6 +20,8 @@ pub(super) struct Lag {
     /// The ends that are not reached yet, oldest first.
     ahead: Vec<Reached>,
     reached: Option<Reached>,
+    /// Whether `reached` was an end of the source, and not only the beginning of the copy.
+    pub(super) has_been_complete: bool,
 }
 
 impl Lag {
@@ -73,7 +75,7 @@ impl Lag {
 
     /// The first records enter an empty log.
     pub(super) fn begin(&mut self, beginning: Reached) {
-        self.reached = Some(beginning);
+        (self.reached, self.has_been_complete) = (Some(beginning), false);
     }
 
     /// All records below `offset` are committed here. A gap may lie between `high_watermark` and `offset`.
@@ -81,6 +83,7 @@ impl Lag {
         let count = self.ahead.partition_point(|named| named.offset <= offset);
         if let Some(last) = self.ahead.drain(..count).next_back() {
             self.reached = Some(Reached { offset: last.offset.min(high_watermark), ..last });
+            self.has_been_complete = true;
         }
     }
 }

@@ -14,12 +14,19 @@ use milena_protocol::records::BatchBuilder;
 use uuid::Uuid;
 
 use super::batches::{Batch, walk};
-use super::{Answer, Ask, Chore, Listing, Local, Need, Notice, Now, PartitionCopy, Route, Terms};
+use super::{Answer, Ask, Chore, Cleanup, Listing, Local, Need, Notice, Now, PartitionCopy, Route, Terms};
 use crate::api::Progress;
 
 const SOURCE_ID: Uuid = Uuid::from_u128(7);
 const START_MS: i64 = 1_000_000;
 const STEP_MS: i64 = 100;
+const REFRESH_MS: i64 = 30_000;
+const DAY_MS: i64 = 86_400_000;
+
+/// Without a value, the topic is not compacted.
+fn cleanup(retention_ms: Option<i64>) -> Cleanup {
+    Cleanup { is_compacted: retention_ms.is_some(), delete_retention_ms: retention_ms.unwrap_or(DAY_MS) }
+}
 
 /// A batch of the offsets `first..end`, with records at those that `keeps` accepts. Their values begin with `value`.
 fn sparse(first: Offset, end: Offset, epoch: i32, value: &str, keeps: impl Fn(Offset) -> bool) -> Bytes {
@@ -80,6 +87,8 @@ struct World {
     has_open_transaction: bool,
     source: Log,
     route: Route,
+    /// `None` while the source does not describe its configs.
+    cleanup: Option<Cleanup>,
     /// Where the source's earlier epochs end.
     epoch_ends: Vec<(i32, Offset)>,
     /// The high watermark of a leader that does not know the true one yet.
@@ -98,7 +107,7 @@ impl World {
     fn new(source: Log) -> Self {
         let stored = MirroredPartition { reached: Some(Reached { offset: 0, at_ms: START_MS }), ..Default::default() };
         let state = MirrorState::Mirroring;
-        let terms = Terms { leader_epoch: 0, state, source_topic_id: SOURCE_ID, stored, delete_retention_ms: None };
+        let terms = Terms { leader_epoch: 0, state, source_topic_id: SOURCE_ID, stored, cleanup: cleanup(None) };
         Self {
             copy: PartitionCopy::new(terms, Local::default()),
             terms,
@@ -108,6 +117,7 @@ impl World {
             has_open_transaction: false,
             source,
             route: Route { topic_id: SOURCE_ID, leader: 1, leader_epoch: 3 },
+            cleanup: Some(cleanup(None)),
             epoch_ends: Vec::new(),
             lower_end: None,
             log_end: None,
@@ -144,6 +154,12 @@ impl World {
         self.copy.on_terms(self.terms);
     }
 
+    /// Changes the configs in both clusters.
+    fn compact(&mut self, retention_ms: Option<i64>) {
+        self.cleanup = Some(cleanup(retention_ms));
+        self.change(|terms| terms.cleanup = cleanup(retention_ms));
+    }
+
     fn set(&mut self, state: MirrorState) {
         self.change(|terms| terms.state = state);
     }
@@ -175,6 +191,10 @@ impl World {
     }
 
     fn list(&mut self) {
+        if self.copy.needs_cleanup(REFRESH_MS, self.now()) {
+            let reading = self.cleanup.map(|it| (Some(it.is_compacted), Some(it.delete_retention_ms)));
+            self.copy.on_cleanup(reading.ok_or_else(|| "no right".to_owned()), self.now());
+        }
         let listings = self.listings.clone().unwrap_or_else(|| vec![Listing::Found(self.route); 3]);
         match self.copy.need(self.now()) {
             Some(Need::AnyBroker) => self.copy.on_listings(&listings[..1], false, self.now()),
@@ -252,8 +272,10 @@ impl World {
         self.findings.push(finding);
         self.change(|terms| match finding {
             Finding::Joined => terms.stored.joins_at = None,
-            Finding::Reached(reached) => terms.stored.reached = Some(reached),
-            Finding::Ended(end) => (terms.stored.stop_offset, terms.leader_epoch) = (Some(end), terms.leader_epoch + 1),
+            Finding::Reached(reached, ms) => (terms.stored.reached, terms.stored.tombstones_ms) = (Some(reached), ms),
+            Finding::Ended(end, _) => {
+                (terms.stored.stop_offset, terms.leader_epoch) = (Some(end), terms.leader_epoch + 1)
+            }
         });
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse};
+use kafka_protocol::messages::{GroupId, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse};
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::messages::share_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestedGroup,
@@ -20,10 +20,59 @@ pub const MANY_GROUPS: i16 = 8;
 /// The last version of OffsetFetch that names topics.
 pub const TOPIC_NAMES: i16 = 9;
 
+/// Maximum topics in [`Committed::topics_not_copied`].
+const NAMED_MAX: usize = 5;
+
 /// What the source says about one group.
-pub type Answer = Result<Offsets, ResponseError>;
+pub type Answer = Result<Committed, ResponseError>;
 /// Gives the id of a topic here, if this partition of it is mirrored.
 pub type Find<'a> = &'a dyn Fn(&str, i32) -> Option<Uuid>;
+
+/// The offsets of one group at the source.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Committed {
+    /// Those in mirrored partitions.
+    pub offsets: Offsets,
+    /// The number of the others.
+    pub partitions_not_copied: usize,
+    /// Their first topics.
+    pub topics_not_copied: Vec<String>,
+}
+
+/// Who coordinates the source's groups. A group without a coordinator is in no list.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Coordinators {
+    /// The leader and its epoch for each partition of `__consumer_offsets`. There is none before the first group.
+    All(BTreeMap<i32, (i32, i32)>),
+    /// This partition has no leader.
+    Lacking(i32),
+    /// The source does not describe the topic to this user.
+    Hidden,
+}
+
+impl Coordinators {
+    /// Why `Hidden` leaves a doubt.
+    pub const HIDDEN: &str = "a group whose coordinator is down may be missing, because the mirror's user lacks Describe on \
+        __consumer_offsets at the source";
+
+    /// Reads an answer that was asked for that topic alone.
+    pub fn of(answer: &MetadataResponse) -> Self {
+        let Some(topic) = answer.topics.first() else { return Self::Hidden };
+        match ResponseError::try_from_code(topic.error_code) {
+            None | Some(ResponseError::UnknownTopicOrPartition) => {}
+            Some(ResponseError::LeaderNotAvailable) => return Self::Lacking(0),
+            Some(_) => return Self::Hidden,
+        }
+        let mut leaders = BTreeMap::new();
+        for row in &topic.partitions {
+            if !answer.brokers.iter().any(|broker| broker.node_id == row.leader_id) {
+                return Self::Lacking(row.partition_index);
+            }
+            leaders.insert(row.partition_index, (row.leader_id.0, row.leader_epoch));
+        }
+        Self::All(leaders)
+    }
+}
 
 /// Topic, partition, error code, offset, leader epoch and metadata.
 type Row<'a> = (&'a str, i32, i16, i64, i32, Option<&'a str>);
@@ -92,25 +141,34 @@ pub fn start_offsets(groups: &[Arc<str>], response: &DescribeShareGroupOffsetsRe
 }
 
 fn offsets<'a>(error_code: i16, rows: impl Iterator<Item = Row<'a>>, find: Find<'_>) -> Answer {
-    let mut offsets = Offsets::new();
+    let mut found = Committed::default();
     match ResponseError::try_from_code(error_code) {
         None => {}
         // It was deleted after it was listed.
-        Some(ResponseError::GroupIdNotFound) => return Ok(offsets),
+        Some(ResponseError::GroupIdNotFound) => return Ok(found),
         Some(error) => return Err(error),
     }
 
     for (topic, index, error_code, offset, leader_epoch, metadata) in rows {
-        let Some(topic_id) = find(topic, index) else { continue };
+        let Some(topic_id) = find(topic, index) else {
+            if offset >= 0 {
+                let topics = &mut found.topics_not_copied;
+                found.partitions_not_copied += 1;
+                if topics.len() < NAMED_MAX && topics.iter().all(|named| named != topic) {
+                    topics.push(format!("{topic:.249}"));
+                }
+            }
+            continue;
+        };
         if let Some(error) = ResponseError::try_from_code(error_code) {
             return Err(error);
         }
         if offset >= 0 {
             let metadata = Arc::from(metadata.unwrap_or_default());
-            offsets.insert((topic_id, index), SourceOffset { offset, leader_epoch, metadata });
+            found.offsets.insert((topic_id, index), SourceOffset { offset, leader_epoch, metadata });
         }
     }
-    Ok(offsets)
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -153,9 +211,10 @@ mod tests {
             OffsetFetchResponseTopic::default().with_name(name).with_partitions(rows.into())
         };
         let response = OffsetFetchResponse::default().with_topics(vec![topic("other"), topic("mirrored")]);
-        let [Ok(offsets)] = &committed(&groups(), 7, &response, &find)[..] else { panic!("one answer") };
-        let offsets: Vec<_> = offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
+        let [Ok(found)] = &committed(&groups(), 7, &response, &find)[..] else { panic!("one answer") };
+        let offsets: Vec<_> = found.offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
         assert_eq!(offsets, [((Uuid::max(), 0), 7)]);
+        assert_eq!((found.partitions_not_copied, &found.topics_not_copied[..]), (1, &["other".to_owned()][..]));
     }
 
     #[test]
@@ -167,7 +226,7 @@ mod tests {
         let answered = vec![group("b", ResponseError::GroupIdNotFound), group("a", ResponseError::NotCoordinator)];
         assert_eq!(
             committed(&groups(), 9, &OffsetFetchResponse::default().with_groups(answered), &find),
-            [Err(ResponseError::NotCoordinator), Ok(Offsets::new()), Err(ResponseError::UnknownServerError)]
+            [Err(ResponseError::NotCoordinator), Ok(Committed::default()), Err(ResponseError::UnknownServerError)]
         );
     }
 }

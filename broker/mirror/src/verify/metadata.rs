@@ -22,7 +22,7 @@ pub fn is_compacted(configs: &Configs<'_>) -> bool {
 pub fn compare_configs(source: &Configs<'_>, copy: &Configs<'_>, settings: &Settings, state: State) -> Vec<Finding> {
     let wanted = match configs::copied(source, settings) {
         Ok(wanted) => wanted,
-        Err(reason) => return vec![Finding::Unknown(reason)],
+        Err(reason) => return vec![Finding::NotSeen(reason)],
     };
     let mut findings = Vec::new();
     for (key, wanted) in wanted {
@@ -47,7 +47,7 @@ pub fn compare_acls(
 ) -> Vec<Finding> {
     let wanted = match acls::decide(source, settings, here) {
         Ok(wanted) => wanted.acls,
-        Err(reason) => return vec![Finding::Unknown(reason)],
+        Err(reason) => return vec![Finding::NotSeen(reason)],
     };
     let mut findings = Vec::new();
     for acl in wanted.iter().filter(|acl| !here.acls.contains(*acl) && single_topic(acl).is_none_or(&is_selected)) {

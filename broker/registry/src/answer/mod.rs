@@ -22,6 +22,8 @@ pub struct Settings<'a> {
     pub compatibility: Level,
     /// Why nothing may be written. A request that needs a record is refused with this reason.
     pub read_only: Option<String>,
+    /// When a mirror of the topic was stopped by force. Its source may have given out ids that the topic lacks.
+    pub forced_stop_ms: Option<i64>,
     /// Whether the caller may describe a topic. Lists leave out the subjects of other topics.
     pub may_describe: &'a dyn Fn(&str) -> bool,
 }

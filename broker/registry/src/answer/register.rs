@@ -6,12 +6,15 @@ use super::search::{Likeness, Sought};
 use super::settings::{IMPORT, READWRITE};
 use super::{Call, Decision};
 use crate::contract::Contract;
-use crate::definition::Definition;
+use crate::definition::{Definition, digest};
 use crate::members::object;
-use crate::record::{Key, Version, context_members};
+use crate::record::{Key, Record, Version, context_members};
 use crate::request::Offer;
 use crate::response::Response;
 use crate::subject;
+
+/// How many ids are left to the source of a mirror that was stopped by force.
+const SKIPPED_IDS: i32 = 100_000;
 
 impl<'a> Call<'a> {
     pub(super) fn register(&self, name: &str, offer: &Offer) -> Decision {
@@ -86,10 +89,12 @@ impl<'a> Call<'a> {
 
         let new = Definition { contract: contract.numbered(number), ..printed(sought)? };
         let place = (subject.to_owned(), number);
-        self.store(&match self.find_in_context(sought, &new) {
-            Some(twin) => twin.copied_to(place),
-            None => Version::new(place, self.new_id(subject::context(subject))?, new),
-        })
+        if let Some(twin) = self.find_in_context(sought, &new) {
+            return self.store(&twin.copied_to(place));
+        }
+        let (id, skipped) = self.new_id(subject::context(subject))?;
+        let (body, records) = self.store(&Version::new(place, id, new))?;
+        Ok((body, [skipped, records].concat()))
     }
 
     /// Imports a schema with a given id. The text normally stays unchanged, so that the GUID stays the same.
@@ -144,12 +149,20 @@ impl<'a> Call<'a> {
             .ok_or_else(|| Response::not_permitted(format!("Subject {subject} has the highest possible version")))
     }
 
-    /// After an import of the highest possible id, new ids count downwards.
-    fn new_id(&self, context: &str) -> Result<i32, Response> {
+    /// The next id, and the record of a gap before it. After an import of the highest possible id, new ids count downwards.
+    fn new_id(&self, context: &str) -> Result<(i32, Vec<Record>), Response> {
+        let (mut highest, mut records) = (self.image.highest_id(context), Vec::new());
+        let stop = self.settings.forced_stop_ms.map(|ms| digest(&format!("forced stop at {ms}")));
+        if let Some(stop) = stop.filter(|stop| !self.image.has_reservation(context, *stop))
+            && let Some(last) = highest.checked_add(SKIPPED_IDS)
+        {
+            (highest, records) = (last, self.image.reservation((context.to_owned(), last), stop, self.now_ms));
+        }
+
         let is_free =
             |id: &i32| self.image.named(context, *id).is_none() && self.image.reserved(context, *id).is_none();
-        let id = self.image.highest_id(context).checked_add(1).or_else(|| (1..i32::MAX).rev().find(is_free));
-        id.ok_or_else(|| Response::not_permitted("All ids are taken"))
+        let id = highest.checked_add(1).or_else(|| (1..i32::MAX).rev().find(is_free));
+        Ok((id.ok_or_else(|| Response::not_permitted("All ids are taken"))?, records))
     }
 }
 

@@ -309,6 +309,11 @@ impl Image {
         self.reserved.get(&(context.to_owned(), id)).copied()
     }
 
+    pub(crate) fn has_reservation(&self, context: &str, fingerprint: Digest) -> bool {
+        let id = |id| (context.to_owned(), id);
+        self.reserved.range(id(0)..=id(i32::MAX)).any(|(_, known)| *known == fingerprint)
+    }
+
     /// A digest that identifies a schema after its deletion.
     /// It includes the ids of the references, because their version numbers can be reused.
     pub(crate) fn fingerprint(&self, subject: &str, definition: &Definition) -> Digest {

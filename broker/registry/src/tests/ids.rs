@@ -137,3 +137,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn each_forced_stop_of_a_mirror_leaves_one_gap_for_the_lost_ids() {
+    let mut registry = Registry::default();
+    let text = |kind: &str| body(&format!("\"{kind}\""), "");
+    registry.register("a", &text("int"), 1);
+    registry.forced_stop_ms = Some(5);
+    registry.register("b", &text("int"), 1);
+    registry.register("c", &text("long"), 100_002);
+    registry.compact(|| true);
+    registry.register("d", &text("float"), 100_003);
+    registry.forced_stop_ms = Some(6);
+    registry.register("e", &text("bytes"), 200_004);
+}

@@ -14,6 +14,7 @@ struct Registry {
     log: Vec<Record>,
     image: Image,
     read_only: Option<String>,
+    forced_stop_ms: Option<i64>,
     hidden_topic: &'static str,
 }
 
@@ -38,7 +39,12 @@ impl Registry {
         };
         let may_describe = |topic: &str| topic != self.hidden_topic;
         let read_only = self.read_only.clone();
-        let settings = Settings { compatibility: Level::Backward, read_only, may_describe: &may_describe };
+        let settings = Settings {
+            compatibility: Level::Backward,
+            read_only,
+            forced_stop_ms: self.forced_stop_ms,
+            may_describe: &may_describe,
+        };
         let outcome = self.image.answer(&request, &settings, 7);
         assert!(outcome.records.is_empty() || request.is_write() && outcome.response.status < 300, "{line}");
         for (key, value) in outcome.records {

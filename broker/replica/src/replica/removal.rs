@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_metadata::image::{MetadataImage, TopicImage};
-use milena_protocol::Timestamp;
+use milena_protocol::{Offset, Timestamp};
 use milena_storage::{Log, Reason};
 use uuid::Uuid;
 
@@ -19,7 +19,8 @@ impl Replicas {
         self.remove(image, partitions.values().map(Arc::clone).collect(), Reason::TopicDeleted, now).await;
     }
 
-    /// Gives partitions up, and removes their logs. A log that may be newer than `image` is kept as `-stray`.
+    /// Gives partitions up, and removes their logs. A log that may be newer than `image` is kept as `-stray`. So is the
+    /// copy of a mirror, which only a recovery deletes: its source may lack any of the records.
     pub(super) async fn remove(
         self: &Arc<Self>,
         image: &MetadataImage,
@@ -34,14 +35,23 @@ impl Replicas {
             if reason == Reason::TopicDeleted { partition.delete() } else { partition.retire() }
         }
 
-        let is_same_history = strays::is_same_history(&self.image(), image, self.host.id, self.host.broker_epoch);
+        let before = self.image();
+        let is_same_history = strays::is_same_history(&before, image, self.host.id, self.host.broker_epoch);
         let remove = |partition: Arc<Partition>| {
             let known = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
             let is_ahead = known.is_some_and(|known| partition.reader().latest_epoch() > Some(known.leader_epoch));
             let (this, is_kept) = (Arc::clone(self), is_ahead || !is_same_history);
+            let (topic_id, index) = (partition.topic_id, partition.topic_partition.partition);
+            let is_recovered =
+                reason == Reason::TopicDeleted && before.mirrors.refuses_writes(topic_id, index).is_some();
+            let own_from = before.mirrors.partition(topic_id, index).own_from;
             async move {
                 let remove_log = |log: &mut Log| {
-                    if is_kept { this.keep_log(&partition, log, now) } else { this.delete_log(&partition, log, reason) }
+                    if is_kept || (is_recovered && log.log_start_offset() < log.log_end_offset()) {
+                        this.keep_log(&partition, log, own_from, now);
+                    } else {
+                        this.delete_log(&partition, log, reason);
+                    }
                 };
                 partition.with_log(remove_log).await;
                 this.leaving.lock().remove(&partition.topic_partition);
@@ -50,11 +60,11 @@ impl Replicas {
         self.unless_stuck(partitions, remove).await;
     }
 
-    fn keep_log(&self, partition: &Partition, log: &mut Log, now: Timestamp) {
+    fn keep_log(&self, partition: &Partition, log: &mut Log, own_from: Option<Offset>, now: Timestamp) {
         if let Err(error) = log.close(now) {
             tracing::error!(target: "kafka.log.LogManager", "cannot close {}: {error}", partition.topic_partition);
         }
-        self.directories.set_aside(partition.log_dir(), &partition.topic_partition);
+        self.directories.set_aside(partition.log_dir(), &partition.topic_partition, own_from);
         self.directories.forget(partition.log_dir());
     }
 

@@ -121,7 +121,11 @@ fn check_topics(
 fn begin_creation(context: &Context<'_>, missing: &[TopicInfo], retry_after: Duration) {
     let (node, now) = (context.node, context.node.clock.monotonic());
     let mut known = node.streams_topics.lock();
-    let topics: Vec<_> = missing.iter().filter(|topic| known.begin(&topic.name, now)).map(creatable).collect();
+    let mut topics: Vec<_> = missing.iter().filter(|topic| known.begin(&topic.name, now)).map(creatable).collect();
+    topics.retain(|topic| {
+        let refusal = node.mirrors.check_name_is_free(&node.image(), &topic.name).err();
+        refusal.inspect(|reason| known.end(&topic.name, Some(reason), now + retry_after)).is_none()
+    });
     drop(known);
     if !topics.is_empty() {
         tokio::spawn(create_topics(Arc::clone(node), topics, mutation_payer(context), retry_after));

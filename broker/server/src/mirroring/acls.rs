@@ -1,21 +1,23 @@
 //! Copies the ACLs of the source, and learns its users. `milena_mirror::acls` says which ACLs are copied.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::DescribeUserScramCredentialsRequest;
 use milena_metadata::MetadataImage;
 use milena_metadata::acl::{self, Acl};
 use milena_metadata::decide::is_internal;
-use milena_metadata::mirror::{MirrorChange, MirrorState, NEXT_BATCH};
-use milena_mirror::acls::{Here, decide, described};
+use milena_metadata::mirror::{MirrorChange, MirrorState, NEXT_BATCH, SourceTopic};
+use milena_mirror::acls::{Here, adopted, decide, described};
+use milena_mirror::api::Comparison;
 use milena_mirror::topics::{Listed, Standing};
 use milena_protocol::errors;
 
 use super::Link;
 use super::admin::Found;
 use super::operations::submit;
-use super::topics::Topics;
+use super::topics::{Topics, list};
 
 const WITHOUT: &str = "to mirror without ACLs, set mirror.acl.include to an empty value";
 /// Maximum refused ACLs that are reported.
@@ -26,26 +28,36 @@ const USERS_MAX: usize = 100_000;
 type Listing = BTreeMap<String, Listed>;
 
 /// Returns whether the `new` topics may be created: not if this cluster has an authorizer and their ACLs are unknown.
-pub(super) async fn copy(link: &Link, listing: &Listing, new: &Topics<'_>, found: &mut Found) -> Result<bool, String> {
+pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Result<bool, String> {
     learn_scram_users(link, found).await;
     let is_running = link.node.image().mirrors.topics_of(&link.name).any(|(_, topic)| !has_ended(topic.state));
     if link.settings.acls.is_off() || (new.is_empty() && !is_running) {
         return Ok(true);
     }
 
-    let Some(source) = read(link).await? else { return Ok(true) };
-    if link.node.config.authorizer.is_none() {
-        if !source.is_ok_and(|acls| acls.is_empty()) {
-            let danger = "the source has an authorizer and this cluster has none, so every client may read the copy";
-            found.trouble(None, format!("{danger}; {WITHOUT}"));
+    let source = match read(link).await? {
+        Some(Err(reason)) => {
+            found.acls = Some(Comparison::NotSeen(reason.clone()));
+            Err(reason)
         }
+        Some(Ok(acls)) if !acls.is_empty() || link.node.config.authorizer.is_some() => Ok(acls),
+        Some(Ok(_)) | None => {
+            found.acls = Some(Comparison::Equal);
+            return Ok(true);
+        }
+    };
+    if link.node.config.authorizer.is_none() {
+        let danger = "the source has an authorizer and this cluster has none, so every client may read the copy";
+        differs(found, format!("{danger}; {WITHOUT}"));
         return Ok(true);
     }
-    let wanted = match source.and_then(|source| wanted(link, &source, listing, new, found)) {
+    // An ACL names no topic id. So the topics are listed afterwards: the source may have given a name to a new topic.
+    let listing = list(link, None).await?;
+    let wanted = match source.and_then(|source| wanted(link, &source, &listing, new, found)) {
         Ok(Some(wanted)) => wanted,
         Ok(None) => return Ok(true),
         Err(reason) => {
-            found.trouble(None, format!("no ACL is copied: {reason}; {WITHOUT}"));
+            differs(found, format!("no ACL is copied: {reason}; {WITHOUT}"));
             return Ok(false);
         }
     };
@@ -55,11 +67,34 @@ pub(super) async fn copy(link: &Link, listing: &Listing, new: &Topics<'_>, found
         let refused = refused.map_err(|refusal| refusal.message)?;
         if refused.iter().all(|(_, reason)| reason != NEXT_BATCH) {
             for (acl, reason) in refused.iter().take(REFUSED_MAX) {
-                found.trouble(None, format!("the ACL {acl} is not copied: {reason}"));
+                differs(found, format!("the ACL {acl} is not copied: {reason}"));
             }
+            found.acls.get_or_insert(Comparison::Equal);
             return Ok(true);
         }
     }
+}
+
+fn differs(found: &mut Found, message: String) {
+    found.trouble(None, message.as_str());
+    found.acls.get_or_insert(Comparison::Different(message));
+}
+
+/// Gives each joining topic the ACLs of this cluster that follow the source from then on.
+pub(super) async fn adopt(link: &Link, joining: &mut [SourceTopic]) -> Result<(), String> {
+    if joining.is_empty() || link.settings.acls.is_off() || link.node.config.authorizer.is_none() {
+        return Ok(());
+    }
+    let (source, image) = (read(link).await?.and_then(Result::ok).unwrap_or_default(), link.node.image());
+    let names: Vec<_> = joining.iter().map(|topic| Arc::clone(&topic.name)).collect();
+    let here = here(link, &image, &Listing::new(), &[]);
+    let adopted = adopted(&source, &link.settings, &here, &names.iter().map(|name| &**name).collect());
+    for SourceTopic { name, joins, .. } in joining {
+        if let Some(join) = joins {
+            join.acls = adopted.iter().filter(|acl| acl.covers(name)).map(|acl| (*acl).clone()).collect();
+        }
+    }
+    Ok(())
 }
 
 /// All ACLs of the source, or why it refuses them. `None` if it has no authorizer. Fails if it does not answer.
@@ -102,7 +137,7 @@ fn wanted(
              not copied; to copy them as they are, set mirror.acl.include, for example to *",
             wanted.held_back
         );
-        found.trouble(None, message);
+        differs(found, message);
     }
     for topic in &wanted.closed {
         if matches!(Standing::of(&image, &link.name, topic), Standing::Copy { state: MirrorState::Stopping, .. }) {
@@ -128,8 +163,10 @@ fn here<'a>(link: &Link, image: &'a MetadataImage, listing: &Listing, new: &Topi
         let standing = Standing::of(image, &link.name, &topic.name);
         let names = match standing {
             Standing::Copy { state, .. } if has_ended(state) => &mut here.ended,
-            Standing::Copy { .. } => {
-                if listing.get(&*topic.name).is_none_or(|listed| !standing.is_copy_of(*listed)) {
+            Standing::Copy { state, source_topic_id, .. } => {
+                // Without topic ids, only the failure shows that the source may have created the topic again.
+                let is_doubtful = state == MirrorState::Failed && source_topic_id.is_nil();
+                if is_doubtful || listing.get(&*topic.name).is_none_or(|listed| !standing.is_copy_of(*listed)) {
                     here.lost.insert(&*topic.name);
                 }
                 &mut here.mirrored

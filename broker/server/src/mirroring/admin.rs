@@ -2,7 +2,7 @@
 //!
 //! A round only compares both clusters and submits the difference, so it can be cancelled or repeated at any point.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use milena_metadata::MetadataImage;
 use milena_metadata::mirror::{Mirror, MirrorState};
-use milena_mirror::api::Trouble;
+use milena_mirror::api::{self, Comparison, Diverged, Trouble};
 use milena_protocol::errors;
 use parking_lot::Mutex;
 
@@ -37,6 +37,12 @@ pub(super) struct Found {
     pub(super) troubles: BTreeSet<Trouble>,
     /// The users of copied ACLs, and the source's SCRAM users.
     pub(super) users: BTreeSet<String>,
+    pub(super) acls: Option<Comparison>,
+    /// By topic.
+    pub(super) configs: BTreeMap<String, Comparison>,
+    pub(super) diverged: Vec<Diverged>,
+    /// Why the round has ended early.
+    failure: Option<String>,
 }
 
 impl Status {
@@ -46,6 +52,17 @@ impl Status {
 }
 
 impl Found {
+    /// Whatever the round has not compared is not seen.
+    pub(super) fn add_comparisons(&self, described: &mut api::Mirror) {
+        let reason = self.failure.as_deref().unwrap_or("the mirror has not compared them yet");
+        let or_unseen = |it: Option<&Comparison>| it.cloned().or_else(|| Some(Comparison::NotSeen(reason.to_owned())));
+        described.acls = or_unseen(self.acls.as_ref());
+        described.diverged.clone_from(&self.diverged);
+        for topic in described.topics.iter_mut().filter(|topic| topic.is_copied()) {
+            topic.configs = or_unseen(self.configs.get(&topic.name));
+        }
+    }
+
     /// Notes a trouble of one topic, or of the mirror.
     pub(super) fn trouble(&mut self, topic: Option<&str>, message: impl Into<String>) {
         let message = message.into().replace(char::is_control, " ");
@@ -81,6 +98,8 @@ pub(super) async fn round(link: &Link) -> Result<(), String> {
     let before = link.admin.found();
     if let Err(reason) = &outcome {
         found.trouble(None, reason.as_str());
+        found.failure = Some(reason.replace(char::is_control, " "));
+        found.configs.clear();
         found.users.clone_from(&before.users);
     }
 
@@ -115,7 +134,7 @@ pub(super) fn no_controller(error: ResponseError) -> String {
     format!("the controller of this cluster has not decided: {}", errors::name(error.code()))
 }
 
-fn is_in_charge(node: &Node, image: &MetadataImage) -> bool {
+pub(super) fn is_in_charge(node: &Node, image: &MetadataImage) -> bool {
     image.brokers.alive().next().is_some_and(|broker| broker.id == node.id)
 }
 

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 use milena_metadata::ConfigResourceType;
-use milena_mirror::configs::{copied, described};
+use milena_mirror::api::Comparison;
+use milena_mirror::configs::{SourceConfig, copied, described};
 use milena_mirror::topics::{Listed, Standing};
 use milena_protocol::errors;
 
@@ -25,7 +27,7 @@ pub(super) async fn read<'a>(
     topics: &Topics<'a>,
     found: &mut Found,
 ) -> Result<Vec<Configured<'a>>, String> {
-    let request = description_of(topics);
+    let request = description_of(topics.iter().map(|(name, _)| *name), None);
     let answer = link.source.ask(None, move |_| request).await.map_err(|error| error.to_string())?;
     Ok(configured(link, topics, &answer, found))
 }
@@ -52,22 +54,31 @@ pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut Found) 
     for (name, _, configs) in &changes {
         if source.get(*name).is_some_and(|listed| Standing::of(&image, &link.name, name).follows(*listed)) {
             request.resources.push(alteration(name, configs));
+        } else if !configs.is_empty() {
+            found.configs.remove(*name);
         }
     }
     let answer = link.node.submit((1, request), CONTROLLER_TIMEOUT).await.map_err(no_controller)?;
     for row in answer.responses.iter().filter(|row| row.error_code != 0) {
         let reason = row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code));
-        found.trouble(Some(row.resource_name.as_str()), format!("the source's configs cannot be set here: {reason}"));
+        let message = format!("the source's configs cannot be set here: {reason}");
+        found.trouble(Some(row.resource_name.as_str()), message.as_str());
+        found.configs.insert(row.resource_name.to_string(), Comparison::Different(message));
     }
     Ok(())
 }
 
-fn description_of(topics: &Topics<'_>) -> DescribeConfigsRequest {
-    let resources = topics.iter().map(|(name, _)| {
+/// Asks for these keys of the topics, or for all.
+pub(super) fn description_of<'a>(
+    topics: impl Iterator<Item = &'a str>,
+    keys: Option<&[&str]>,
+) -> DescribeConfigsRequest {
+    let keys: Option<Vec<_>> = keys.map(|keys| keys.iter().copied().map(text).collect());
+    let resources = topics.map(|name| {
         DescribeConfigsResource::default()
             .with_resource_type(ConfigResourceType::Topic.id())
             .with_resource_name(text(name))
-            .with_configuration_keys(None)
+            .with_configuration_keys(keys.clone())
     });
     DescribeConfigsRequest::default().with_resources(resources.collect())
 }
@@ -81,23 +92,32 @@ fn configured<'a>(
     let rows: BTreeMap<&str, _> = answer.results.iter().map(|row| (row.resource_name.as_str(), row)).collect();
     let mut configured = Vec::new();
     for &(name, listed) in topics {
-        let configs = match rows.get(name).map(|row| (ResponseError::try_from_code(row.error_code), *row)) {
-            Some((None, row)) => copied(&described(&row.configs), &link.settings),
-            Some((Some(ResponseError::UnknownTopicOrPartition), _)) => continue,
-            Some((Some(ResponseError::TopicAuthorizationFailed), _)) => {
-                Err("the mirror's user needs DescribeConfigs on this topic at the source".to_owned())
-            }
-            Some((Some(error), _)) => {
-                Err(format!("the source answers DescribeConfigs with {}", errors::name(error.code())))
-            }
-            None => Err("the source leaves this topic out of its answer to DescribeConfigs".to_owned()),
-        };
+        let row = rows.get(name).copied();
+        if row.is_some_and(|row| row.error_code == ResponseError::UnknownTopicOrPartition.code()) {
+            continue;
+        }
+        let configs = in_force(row).and_then(|configs| copied(&configs, &link.settings));
+        let comparison =
+            configs.as_ref().map_or_else(|reason| Comparison::NotSeen(reason.clone()), |_| Comparison::Equal);
+        found.configs.insert(name.to_owned(), comparison);
         match configs {
             Ok(configs) => configured.push((name, listed, configs)),
             Err(reason) => found.trouble(Some(name), reason),
         }
     }
     configured
+}
+
+/// The configs in a topic's row of the answer, or why there are none.
+pub(super) fn in_force(row: Option<&DescribeConfigsResult>) -> Result<BTreeMap<&str, SourceConfig<'_>>, String> {
+    let row = row.ok_or("the source leaves this topic out of its answer to DescribeConfigs")?;
+    match ResponseError::try_from_code(row.error_code) {
+        None => Ok(described(&row.configs)),
+        Some(ResponseError::TopicAuthorizationFailed) => {
+            Err("the mirror's user needs DescribeConfigs on this topic at the source".to_owned())
+        }
+        Some(error) => Err(format!("the source answers DescribeConfigs with {}", errors::name(error.code()))),
+    }
 }
 
 fn alteration(topic: &str, configs: &BTreeMap<String, String>) -> AlterConfigsResource {

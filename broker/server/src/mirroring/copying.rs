@@ -3,6 +3,7 @@
 //! One task looks at all these partitions: regularly, after a change of the metadata, and when one of them asks for it. It never waits
 //! for the source, the controller or a disk. It owns the tasks that do, so they end with it.
 
+mod cleanup;
 mod fetcher;
 mod leaders;
 mod led;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::mirror::{MirrorState, MirroredTopic};
 use milena_mirror::api::Progress;
-use milena_mirror::copy::{Need, Notice, Now, Terms};
+use milena_mirror::copy::{Cleanup, Need, Notice, Now, Terms};
 use milena_replica::replica::partition::Partition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -69,6 +70,7 @@ struct Tasks {
     asking_any: JoinSet<()>,
     asking_all: JoinSet<()>,
     asking_who_wrote: JoinSet<()>,
+    asking_cleanup: JoinSet<()>,
     /// When the last request for the Metadata of all topics began.
     listed_at: Instant,
 }
@@ -83,6 +85,7 @@ pub(crate) async fn run(link: Arc<Link>) {
         asking_any: JoinSet::new(),
         asking_all: JoinSet::new(),
         asking_who_wrote: JoinSet::new(),
+        asking_cleanup: JoinSet::new(),
         listed_at: Instant::now(),
     };
     let mut followed = None;
@@ -122,6 +125,9 @@ impl Tasks {
         self.ask_for_leaders(link, &all, now);
         if is_free(&mut self.asking_who_wrote) && all.iter().any(|led| led.copy.lock().asks_who_wrote(now)) {
             self.asking_who_wrote.spawn(Box::pin(leaders::ask_who_wrote(Arc::clone(link))));
+        }
+        if is_free(&mut self.asking_cleanup) {
+            cleanup::start(link, &all, &mut self.asking_cleanup, now);
         }
         warn(link, &all, now);
 
@@ -201,7 +207,10 @@ fn terms(image: &MetadataImage, topic: &MirroredTopic, partition: &Partition, le
         state: topic.state,
         source_topic_id: topic.source_topic_id,
         stored,
-        delete_retention_ms: config.cleanup_policy.compact.then_some(config.delete_retention_ms),
+        cleanup: Cleanup {
+            is_compacted: config.cleanup_policy.compact,
+            delete_retention_ms: config.delete_retention_ms,
+        },
     })
 }
 

@@ -1,7 +1,9 @@
 //! What this broker knows of its mirrors: the metadata, and what its own tasks have seen.
 
-use milena_metadata::mirror::{Mirror, MirrorState, MirroredTopic};
+use milena_metadata::acl::{Acl, PatternType};
+use milena_metadata::mirror::{Mirror, MirrorState, MirroredPartition, MirroredTopic, Parting};
 use milena_metadata::{MetadataImage, TopicImage};
+use milena_mirror::acls::is_like_the_fence;
 use milena_mirror::api::{self, State};
 use milena_mirror::secrets;
 use milena_protocol::kafka_uuid;
@@ -20,6 +22,7 @@ fn describe_mirror(node: &Node, image: &MetadataImage, mirror: &Mirror) -> api::
         name: mirror.name.to_string(),
         config: secrets::described(&mirror.config),
         source_cluster_id: mirror.source_cluster_id.to_string(),
+        sets_aside: true,
         ..api::Mirror::default()
     };
     let link = node.mirrors.get(mirror);
@@ -29,11 +32,27 @@ fn describe_mirror(node: &Node, image: &MetadataImage, mirror: &Mirror) -> api::
         described.topics.extend(topic.map(|topic| describe_topic(image, topic, mirrored, link.as_deref())));
     }
     described.topics.sort_by(|one, other| one.name.cmp(&other.name));
+    for acl in image.acls.iter().filter(|acl| node.config.authorizer.is_some() && is_like_the_fence(acl)) {
+        add_fence(&mut described.topics, acl);
+    }
+    for topic in &mut described.topics {
+        topic.has_schemas = topic.name == node.config.schema_topic();
+    }
 
     if let Some(link) = link {
         link.add_findings(&mut described);
     }
     described
+}
+
+/// Notes an ACL in the topics that it closes. They are sorted by name.
+fn add_fence(topics: &mut [api::Topic], acl: &Acl) {
+    let name = &*acl.resource_name;
+    let pattern = if acl.pattern_type == PatternType::Prefixed { " --resource-pattern-type prefixed" } else { "" };
+    let first = topics.partition_point(|topic| *topic.name < *name);
+    for topic in topics[first..].iter_mut().take_while(|topic| acl.covers(&topic.name)) {
+        topic.fences.push(format!("--topic '{name}'{pattern}"));
+    }
 }
 
 fn describe_topic(
@@ -42,11 +61,20 @@ fn describe_topic(
     mirrored: &MirroredTopic,
     link: Option<&dyn MirrorLink>,
 ) -> api::Topic {
-    let partitions = topic.partitions.iter().map(|(&index, partition)| api::Partition {
-        index,
-        leader: partition.leader,
-        stop_offset: image.mirrors.partition(topic.id, index).stop_offset,
-        progress: link.and_then(|link| link.progress(topic.id, index)),
+    let partitions = topic.partitions.iter().map(|(&index, partition)| {
+        let MirroredPartition { stop_offset, parting, own_from, .. } = image.mirrors.partition(topic.id, index);
+        api::Partition {
+            index,
+            leader: partition.leader,
+            stop_offset,
+            progress: link.and_then(|link| link.progress(topic.id, index)),
+            parting: parting.map(|Parting { shared_end, copied_end, at_ms, .. }| api::Parting {
+                shared_end,
+                copied_end,
+                at_ms,
+            }),
+            own_from,
+        }
     });
     api::Topic {
         name: topic.name.to_string(),
@@ -61,5 +89,6 @@ fn describe_topic(
         is_ending: matches!(mirrored.state, MirrorState::Ending | MirrorState::Forced),
         reason: mirrored.reason.as_deref().map(str::to_owned),
         partitions: partitions.collect(),
+        ..api::Topic::default()
     }
 }

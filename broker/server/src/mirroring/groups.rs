@@ -4,6 +4,7 @@
 //! and brings the offsets to the coordinator. `milena_mirror::offsets` decides what is brought.
 
 mod ends;
+mod listing;
 mod reading;
 mod writing;
 
@@ -13,15 +14,17 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_metadata::image::MetadataImage;
-use milena_mirror::api::{Group, Trouble};
+use milena_mirror::api::{self, Comparison, Group, Trouble};
 use milena_mirror::offsets::Memory;
+use milena_mirror::offsets::requests::Committed;
 use milena_protocol::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Link;
 use crate::coordinators::OFFSETS_TOPIC;
-use reading::{Listed, Read};
+use listing::Listed;
+use reading::Read;
 
 /// Pause between two rounds.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -40,6 +43,11 @@ pub(crate) struct Status {
     /// Each group, with the time at which the source was asked for its offsets.
     groups: Mutex<Vec<(Group, Timestamp)>>,
     troubles: Mutex<Vec<Trouble>>,
+    /// Whether the last round has listed all groups.
+    list: Mutex<Option<Comparison>>,
+    /// The group of a schema registry that runs at the source.
+    registry: Mutex<Option<String>>,
+    followed_back: Mutex<ends::FollowedBack>,
 }
 
 impl Status {
@@ -47,6 +55,15 @@ impl Status {
     pub(crate) fn groups(&self, now: Timestamp) -> Vec<Group> {
         let groups = self.groups.lock();
         groups.iter().map(|(group, at)| Group { age_ms: now.saturating_sub(*at).max(0), ..group.clone() }).collect()
+    }
+
+    /// Adds what the last list of the source's groups has shown.
+    pub(crate) fn add_list(&self, described: &mut api::Mirror) {
+        let unseen = || Comparison::NotSeen("the mirror has not listed them yet".to_owned());
+        described.group_list = Some(self.list.lock().clone().unwrap_or_else(unseen));
+        for topic in described.topics.iter_mut().filter(|topic| topic.has_schemas) {
+            topic.source_registry.clone_from(&self.registry.lock());
+        }
     }
 
     /// What the last round could not copy.
@@ -80,8 +97,8 @@ impl Troubles {
         self.add(Some(topic), None, format!("group offsets in {topic} are not copied: {reason}"));
     }
 
-    fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
+    fn first(&self) -> Option<String> {
+        self.0.lock().first().map(|trouble| trouble.message.clone())
     }
 }
 
@@ -123,8 +140,10 @@ async fn round(link: &Link) -> Option<Trouble> {
 
 async fn copy(link: &Link, memory: &mut Memory, troubles: &Troubles) {
     let (node, asked_at) = (&*link.node, link.node.now());
-    let mut listed = reading::list(link, troubles).await;
-    let is_complete = troubles.is_empty();
+    let known: Vec<_> = memory.known().cloned().collect();
+    let (mut listed, list) = Box::pin(listing::list(link, &known, troubles)).await;
+    let is_complete = troubles.first().is_none();
+    *link.groups.list.lock() = Some(list);
     if !listed.is_empty() && node.image().topics.by_name(OFFSETS_TOPIC).is_none() {
         Box::pin(node.create_topics_automatically(vec![OFFSETS_TOPIC.to_owned()], None)).await;
     }
@@ -134,28 +153,35 @@ async fn copy(link: &Link, memory: &mut Memory, troubles: &Troubles) {
     memory.note(&homes, is_complete, &led(node.id, &image), asked_at);
 
     let read = reading::read(link, &image, listed, troubles).await;
-    let partitions = read.iter().flat_map(|group| group.offsets.keys().copied()).collect();
+    let partitions = read.iter().flat_map(|group| group.committed.offsets.keys().copied()).collect();
     let ends = ends::find(link, partitions, troubles).await;
 
     let mut planned = Vec::new();
-    for Read { name, is_share_group, offsets } in read {
+    for Read { name, is_share_group, committed } in read {
+        let Committed { offsets, partitions_not_copied, topics_not_copied } = committed;
         let steps = memory.watch(&name).map(|watch| watch.plan(offsets, &ends)).unwrap_or_default();
         if !steps.is_empty() {
-            planned.push((name, is_share_group, steps));
+            let group = Group {
+                name: name.to_string(),
+                is_share_group,
+                partitions_not_copied,
+                topics_not_copied,
+                ..Group::default()
+            };
+            planned.push((name, group, steps));
         }
     }
 
     for some in planned.chunks(SIDE_BY_SIDE) {
         let mut writes = Vec::with_capacity(some.len());
-        for (name, is_share_group, steps) in some {
-            writes.push(writing::write(node, name, *is_share_group, steps));
+        for (name, group, steps) in some {
+            writes.push(writing::write(node, name, group.is_share_group, steps));
         }
         let outcomes = join_all(writes).await;
-        for ((name, is_share_group, steps), outcome) in some.iter().zip(outcomes) {
+        for ((name, group, steps), outcome) in some.iter().zip(outcomes) {
             match (outcome, memory.watch(name)) {
                 (Ok(copied), Some(watch)) => {
-                    let (name, is_share_group, has_members) = (name.to_string(), *is_share_group, copied.has_members);
-                    let group = Group { name, is_share_group, has_members, ..Group::default() };
+                    let group = Group { has_members: copied.has_members, ..group.clone() };
                     watch.confirm(group, steps, &copied.offsets, asked_at);
                 }
                 (Ok(_), None) => {}

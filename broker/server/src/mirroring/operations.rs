@@ -13,6 +13,7 @@ use milena_mirror::settings::Settings;
 
 use super::admin::{self, CONTROLLER_TIMEOUT, no_controller};
 use super::source::Source;
+use crate::mirror_links::MirrorLink;
 use crate::node::Node;
 
 /// Kafka's error code, and a message for the operator.
@@ -113,16 +114,25 @@ pub(crate) async fn change(
 
 /// Copies this broker's share now, with the newest keys and the newest metadata.
 pub(crate) async fn refresh(node: &Node, name: &str, may_see: impl Fn(&Trouble) -> bool) -> Result<(), Refusal> {
-    let (_, mirror) = newest(node, name).await?;
-    let link = tokio::time::timeout(CONTROLLER_TIMEOUT, node.mirrors.wait_for(&mirror)).await;
-    let link = link.map_err(|_| Refusal::unavailable(format!("broker {} has not started the mirror", node.id)))?;
-    match link.refresh().await {
+    match link(node, name).await?.refresh().await {
         Ok(()) => Ok(()),
         Err(trouble) if may_see(&trouble) => Err(Refusal::unavailable(trouble.message)),
         Err(_) => {
             Err(Refusal::unavailable("the offsets of a group or topic on which you lack Describe are not copied"))
         }
     }
+}
+
+/// Makes these diverged topics failed ones.
+pub(crate) async fn fail_diverged(node: &Node, name: &str, topics: &[String]) -> Result<(), Refusal> {
+    link(node, name).await?.fail_diverged(topics).await.map_err(Refusal::invalid)
+}
+
+/// The link with the newest keys.
+async fn link(node: &Node, name: &str) -> Result<Arc<dyn MirrorLink>, Refusal> {
+    let (_, mirror) = newest(node, name).await?;
+    let link = tokio::time::timeout(CONTROLLER_TIMEOUT, node.mirrors.wait_for(&mirror)).await;
+    link.map_err(|_| Refusal::unavailable(format!("broker {} has not started the mirror", node.id)))
 }
 
 /// Returns the topics or ACLs that the controller has left out, each with the reason.
@@ -165,8 +175,8 @@ fn topics_of<'a>(image: &'a MetadataImage, mirror: &str) -> Vec<Mirrored<'a>> {
 /// Refuses to recover a topic that the mirror now excludes, because its deleted copy would not be created again.
 fn check_copied_again(mirror: &Mirror, topics: &[Mirrored<'_>]) -> Result<(), String> {
     let settings = Settings::parse(&mirror.config.0)?;
-    let selection = Selection::new(&settings, &mirror.rules)?;
-    match topics.iter().find(|topic| topic.state == MirrorState::Failed && !selection.includes(topic.name)) {
+    let selection = Selection::new(&mirror.rules)?;
+    match topics.iter().find(|topic| topic.state == MirrorState::Failed && !selection.includes(&settings, topic.name)) {
         Some(topic) => Err(format!("the mirror excludes the topic {} now; start it before you recover it", topic.name)),
         None => Ok(()),
     }

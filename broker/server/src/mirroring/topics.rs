@@ -35,7 +35,7 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
         );
     }
 
-    if Box::pin(acls::copy(link, &source, &new, found)).await? {
+    if Box::pin(acls::copy(link, &new, found)).await? {
         for batch in new.chunks(BATCH) {
             let mut topics = Vec::new();
             for (name, listed, configs) in configs::read(link, batch, found).await? {
@@ -52,7 +52,9 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
     for batch in growing.chunks(BATCH) {
         follow(link, with_own_configs(image, batch), found).await?;
     }
-    let joining = Box::pin(way_back::offered(link, image, &own, &stopped, found)).await;
+    let mut joining = Box::pin(way_back::offered(link, image, &own, &stopped, found)).await;
+    joining.retain(|topic| !has_diverged(topic));
+    Box::pin(acls::adopt(link, &mut joining)).await?;
     for batch in joining.chunks(BATCH) {
         follow(link, batch.to_vec(), found).await?;
     }
@@ -60,6 +62,25 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
         Box::pin(configs::update(link, batch, found)).await?;
     }
     Ok(())
+}
+
+/// Makes these diverged topics failed ones. It compares them anew, on this broker.
+pub(super) async fn fail_diverged(link: &Link, names: &[String]) -> Result<(), String> {
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let (source, image, mut found) = (list(link, Some(&names)).await?, link.node.image(), Found::default());
+    let steps = steps(link, &image, image.mirrors.get(&link.name).ok_or("the mirror does not exist")?, &source)?;
+    let (own, stopped) = (having(&steps, &[Step::Join]), having(&steps, &[Step::Rejoin]));
+    let mut diverged = Box::pin(way_back::offered(link, &image, &own, &stopped, &mut found)).await;
+    diverged.retain(has_diverged);
+    found.troubles.retain(|trouble| diverged.iter().all(|topic| trouble.topic.as_deref() != Some(&topic.name)));
+
+    Box::pin(acls::adopt(link, &mut diverged)).await?;
+    follow(link, diverged, &mut found).await?;
+    found.troubles.pop_first().map_or(Ok(()), |it| Err(format!("{}: {}", it.topic.unwrap_or_default(), it.message)))
+}
+
+fn has_diverged(topic: &SourceTopic) -> bool {
+    topic.joins.as_ref().is_some_and(|join| join.divergence.is_some())
 }
 
 /// Some topics of the source, or all.
@@ -75,9 +96,13 @@ fn steps<'a>(
     mirror: &Mirror,
     source: &'a BTreeMap<String, Listed>,
 ) -> Result<Vec<(&'a str, Listed, Step)>, String> {
-    let selection = Selection::new(&link.settings, &mirror.rules)?;
+    let selection = Selection::new(&mirror.rules)?;
     let steps = source.iter().map(|(name, listed)| {
-        (name.as_str(), *listed, step(*listed, Standing::of(image, &link.name, name), || selection.includes(name)))
+        (
+            name.as_str(),
+            *listed,
+            step(*listed, Standing::of(image, &link.name, name), || selection.includes(&link.settings, name)),
+        )
     });
     Ok(steps.filter(|(.., step)| *step != Step::Leave).collect())
 }

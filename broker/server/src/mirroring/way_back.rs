@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use milena_metadata::MetadataImage;
-use milena_metadata::mirror::SourceTopic;
-use milena_mirror::api::{Mirror, Topic};
+use milena_metadata::mirror::{Join, SourceTopic};
+use milena_mirror::api::{Diverged, Mirror, Topic};
 use milena_mirror::topics::Listed;
-use milena_mirror::way_back::{check_ends, collision, is_stopped_copy};
+use milena_mirror::way_back::{COLLISION, Way, compare, is_stopped_copy};
+use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use super::Link;
@@ -22,7 +23,8 @@ struct Offer<'a> {
     copy: &'a Topic,
 }
 
-/// The topics to take over. Each other topic of `own` is a trouble. The topics of `stopped` were copies themselves.
+/// The topics that join or have diverged. Each topic of `own` that does not join is a trouble. The topics of `stopped` were copies
+/// themselves.
 pub(super) async fn offered(
     link: &Link,
     image: &MetadataImage,
@@ -34,8 +36,11 @@ pub(super) async fn offered(
         return Vec::new();
     }
     let (mirrors, reason) = match link.source.mirrors().await {
-        Ok(mirrors) => (mirrors, collision()),
-        Err(error) => (Vec::new(), format!("{}; the source does not describe its mirrors: {error}", collision())),
+        Ok(mirrors) => (mirrors, COLLISION.to_owned()),
+        Err(error) => (
+            Vec::new(),
+            format!("a topic with this name exists here, and the source does not describe its mirrors: {error}"),
+        ),
     };
     let copies = copies(&mirrors, &link.node.cluster_id);
     let mut offers = Vec::new();
@@ -52,14 +57,18 @@ pub(super) async fn offered(
     let mut topics = Vec::new();
     for Offer { name, listed, id, copy } in offers {
         let count = image.topics.by_id(id).map_or(0, |topic| topic.partition_count());
-        let ends: Vec<Option<i64>> = (0..count).map(|index| ends.get(&(id, index)).copied()).collect();
-        match check_ends(copy, &ends) {
-            Ok(offsets) => {
-                let topic = with_own_configs(image, &[(name, listed)]).pop();
-                topics.extend(topic.map(|topic| SourceTopic { joins: Some((id, offsets)), ..topic }));
-            }
-            Err(reason) => found.trouble(Some(name), reason),
+        let ours: Vec<_> =
+            (0..count).map(|index| (ends.get(&(id, index)).copied(), image.mirrors.partition(id, index))).collect();
+        let Ok(way) = compare(copy, &ours).map_err(|reason| found.trouble(Some(name), reason)) else { continue };
+        let Way { shared_ends: offsets, divergence, stopped_at_ms } = way;
+        if let Some((reason, own_from)) = divergence.clone() {
+            found.trouble(Some(name), format!("{reason}; --recover sets the logs aside, and copies the topic anew"));
+            found.diverged.push(Diverged { topic: name.to_owned(), reason, own_from });
         }
+        let stopped_at_ms = if planted::is(Bug::JoinInTime) { i64::MAX } else { stopped_at_ms };
+        let divergence = divergence.map(|(reason, own_from)| (reason.into(), own_from));
+        let joins = Some(Join { topic_id: id, offsets, stopped_at_ms, acls: Vec::new(), divergence });
+        topics.extend(with_own_configs(image, &[(name, listed)]).pop().map(|topic| SourceTopic { joins, ..topic }));
     }
     topics
 }

@@ -1,7 +1,8 @@
 //! A simulation of two clusters: one mirrors the other, and then takes its place.
 //!
 //! The source's clients write while both clusters break. The copy catches up, and an operator cuts over while they break again.
-//! A forced cut-over comes earlier. Then new clients write to the copy, while it breaks once more.
+//! A forced cut-over comes earlier. Then new clients write to the copy, while it breaks once more. Some seeds play the life of a
+//! [`standby`] instead.
 //!
 //! The clients' host is at the site of the copy. Whatever concerns the source runs [`at`] its site.
 
@@ -12,6 +13,7 @@ mod observer;
 mod operator;
 mod pair;
 mod source;
+mod standby;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +88,10 @@ fn draw(seed: u64, choice: &Choice) -> (World, World) {
     if World::draw(seed, &choice).has(Kind::Compaction) {
         choice.without.push(Kind::Clock);
     }
+    if World::draw(seed, &choice).has(Kind::Standby) {
+        choice.without.push(Kind::Tiering);
+        return (World::draw(seed, &choice), World::draw(seed ^ (1 << 62), &choice).with(Kind::Compaction));
+    }
     (World::draw(seed, &choice), World::draw(seed ^ (1 << 62), &choice))
 }
 
@@ -115,6 +121,9 @@ fn simulate(pair: &Pair, clients: &mut Host) -> Result<(), String> {
 
 /// Everything outside of the nodes.
 async fn outside(pair: Arc<Pair>) {
+    if pair.has(Kind::Standby) {
+        return Box::pin(standby::live(pair)).await;
+    }
     let copy = || Arc::clone(&pair.copy);
     if pair.source.world.has(Kind::Tiering) || pair.copy.world.has(Kind::Tiering) {
         tokio::spawn(store::run(copy()));
@@ -132,7 +141,7 @@ async fn outside(pair: Arc<Pair>) {
     tokio::spawn(commands::watch_lag(Arc::clone(&pair)));
     tokio::spawn(groups::watch(Arc::clone(&pair)));
     if pair.has(Kind::UncleanElections) {
-        operator.start().await;
+        operator.commands.start().await;
         at(SOURCE, source::diverge(&pair, &mut operator.commands)).await;
     }
     Box::pin(copy_in_trouble(&pair, &mut operator)).await;

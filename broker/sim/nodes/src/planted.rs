@@ -81,11 +81,15 @@ const BUGS: [Planted; 27] = [
 ];
 
 /// The bugs that need two clusters. These kinds make a scenario that shows the bug in most seeds.
-const BUGS_OF_MIRRORS: [Planted; 4] = [
+const BUGS_OF_MIRRORS: [Planted; 8] = [
     Planted { bug: "KeepSourceEpochs", kinds: &[Kind::OldLogs], seed: 0, words: "the source's leader epoch" },
     Planted { bug: "KeepSourceProducers", kinds: &[Kind::ForcedStop], seed: 0, words: "did nothing wrong" },
     Planted { bug: "CopyAcrossLateGap", kinds: &[Kind::LateGaps], seed: 0, words: "the replica of" },
     Planted { bug: "IgnoreSourceDivergence", kinds: &[Kind::UncleanElections], seed: 0, words: "has diverged" },
+    Planted { bug: "NameFirstPartition", kinds: &[Kind::Standby], seed: 0, words: "are lost: {\"orders-1" },
+    Planted { bug: "PartAtStopOffset", kinds: &[Kind::Standby], seed: 0, words: "are lost: {\"payments-0" },
+    Planted { bug: "JoinInTime", kinds: &[Kind::Standby], seed: 0, words: "deleted keys live on" },
+    Planted { bug: "KeepOffsetsBelowStart", kinds: &[Kind::Standby], seed: 0, words: "the group skips" },
 ];
 
 /// Whether each bug is found within so many seeds.

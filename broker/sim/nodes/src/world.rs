@@ -20,7 +20,8 @@ const NARROW_BUFFER_BYTES: RangeInclusive<usize> = 8_192..=65_536;
 const ANSWER_BYTES: u64 = 16_384;
 
 /// The first kind needs the second.
-const BROUGHT: [(Kind, Kind); 3] = [
+const BROUGHT: [(Kind, Kind); 4] = [
+    (Kind::Standby, Kind::Compaction),
     (Kind::LateGaps, Kind::Compaction),
     (Kind::LargePartitions, Kind::NarrowLinks),
     (Kind::LogDirMoves, Kind::LogDirs),
@@ -121,6 +122,8 @@ pub(crate) enum Kind {
     InterruptedStops,
     /// With `--mirror`: the cut-over is forced while the source takes records.
     ForcedStop,
+    /// With `--mirror`: a standby takes over after a disaster, is followed back, and gives way again. It brings `compaction`.
+    Standby,
 }
 
 /// Overrides the kinds of trouble that a seed draws.
@@ -264,6 +267,7 @@ impl World {
             // These take no random number, so the rest of a world is the same with and without them.
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
+            Kind::Standby => choice.mirror && seed % 3 == 2,
             kind if kind.is_of_mirrors() => choice.mirror && of_accidents.random_bool(kind.share(breadth)),
             kind if *kind >= Kind::LogDirs => seed % 2 == 1 && of_accidents.random_bool(kind.share(breadth)),
             kind if *kind >= Kind::NarrowLinks => of_work.random_bool(kind.share(breadth)),
@@ -323,6 +327,11 @@ impl World {
             idleness,
             kinds,
         }
+    }
+
+    pub(crate) fn with(mut self, kind: Kind) -> Self {
+        self.kinds.insert(kind);
+        self
     }
 
     pub(crate) fn has(&self, kind: Kind) -> bool {

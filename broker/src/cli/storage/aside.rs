@@ -1,16 +1,18 @@
-//! `milena storage aside`: lists, prints and removes what lies aside in the log dirs. The broker may run meanwhile.
+//! `milena storage aside`: lists, prints, exports and removes what lies aside in the log dirs. The broker may run meanwhile.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use milena_storage::aside::{self, Aside};
 use milena_storage::{OsDisk, Reason, removal};
+use milena_tools::{Destination, Export};
 
 use super::load_file;
 use crate::cli::{fail, say, tools};
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("destination").args(["to_file", "to_topic"]).requires("export")))]
 pub(in crate::cli) struct Arguments {
     /// The Kafka configuration file to use.
     #[arg(long, short)]
@@ -21,13 +23,35 @@ pub(in crate::cli) struct Arguments {
     /// Remove these entries of the list for good.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     remove: Vec<PathBuf>,
+    /// Write the committed records of these entries to --to-file or --to-topic. The entries stay.
+    #[arg(long, value_name = "PATH", num_args = 1.., requires = "destination", conflicts_with_all = ["print", "remove"])]
+    export: Vec<PathBuf>,
+    /// A new file, which gets one line of JSON for each record.
+    #[arg(long, value_name = "FILE")]
+    to_file: Option<PathBuf>,
+    /// A topic that is not compacted.
+    #[arg(long, value_name = "TOPIC", requires = "bootstrap_server")]
+    to_topic: Option<String>,
+    /// A broker of the cluster that has --to-topic.
+    #[arg(long, value_name = "HOST:PORT", requires = "to_topic")]
+    bootstrap_server: Option<String>,
+    /// Properties file with a producer's keys.
+    #[arg(long, value_name = "FILE", requires = "to_topic")]
+    command_config: Option<String>,
+    /// The first offset to export. The default is the one that the list names, or else the first.
+    #[arg(long, value_name = "OFFSET", requires = "export")]
+    from_offset: Option<i64>,
+    /// Also export the records of transactions that have no marker.
+    #[arg(long, requires = "export")]
+    open_transactions: bool,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     try_to_run(arguments).unwrap_or_else(|message| fail(&message))
 }
 
-fn try_to_run(Arguments { config, print, remove }: &Arguments) -> Result<ExitCode, String> {
+fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
+    let Arguments { config, print, remove, .. } = arguments;
     let (mut all, mut unread) = (Vec::new(), None);
     for log_dir in load_file(config)?.log_dirs {
         match aside::list(&OsDisk, &log_dir) {
@@ -40,9 +64,18 @@ fn try_to_run(Arguments { config, print, remove }: &Arguments) -> Result<ExitCod
         let files: Vec<_> = entry(&all, path)?.segments.iter().map(|file| file.to_string_lossy()).collect();
         return Ok(tools::run("dump-log", &["--print-data-log".to_owned(), "--files".to_owned(), files.join(",")]));
     }
+    if !arguments.export.is_empty() {
+        return export(arguments, &all);
+    }
     if remove.is_empty() {
         for found in &all {
             say(&format!("{:>14} bytes  {}", found.bytes, found.path.display()));
+            if let Some(offset) = found.own_from {
+                say(&format!(
+                    "{:22}An export begins at offset {offset}: the other cluster has the earlier records.",
+                    ""
+                ));
+            }
         }
         if let Some(error) = unread {
             return Err(format!("the list is incomplete: {error}"));
@@ -50,7 +83,7 @@ fn try_to_run(Arguments { config, print, remove }: &Arguments) -> Result<ExitCod
         say(if all.is_empty() {
             "Nothing lies aside."
         } else {
-            "Look at an entry with --print PATH, and remove it with --remove PATH."
+            "Look at an entry with --print PATH, save it with --export PATH, and remove it with --remove PATH."
         });
     }
 
@@ -61,6 +94,22 @@ fn try_to_run(Arguments { config, print, remove }: &Arguments) -> Result<ExitCod
         say(&format!("Removed {}.", path.display()));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn export(arguments: &Arguments, all: &[Aside]) -> Result<ExitCode, String> {
+    let wanted = arguments.export.iter().map(|path| entry(all, path)).collect::<Result<Vec<_>, _>>()?;
+    let destination = match (arguments.to_topic.clone(), arguments.bootstrap_server.clone()) {
+        (Some(name), Some(bootstrap_server)) => {
+            Destination::Topic { name, bootstrap_server, command_config: arguments.command_config.clone() }
+        }
+        _ => Destination::File(arguments.to_file.clone().unwrap_or_default()),
+    };
+    Ok(tools::export(&Export {
+        entries: all.iter().filter(|found| wanted.contains(found)).cloned().collect(),
+        destination,
+        from_offset: arguments.from_offset,
+        takes_open_transactions: arguments.open_transactions,
+    }))
 }
 
 fn entry<'a>(all: &'a [Aside], path: &Path) -> Result<&'a Aside, String> {

@@ -1,6 +1,6 @@
 //! Collects the metrics of mirrors. A broker reports the lag of the partitions that it leads, and omits an unknown one.
 
-use milena_client::mirrors::{Progress, State, Topic};
+use milena_client::mirrors::{Progress, State, Subject, Topic};
 use milena_metrics::table;
 use milena_server::node::Node;
 
@@ -26,6 +26,16 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, detail: Detail) {
     for mirror in &mirrors {
         let count = mirror.troubles.len() + mirror.topics.iter().flat_map(Topic::troubles).count();
         out.put(&table::MIRROR_TROUBLES, &[&mirror.name], count);
+    }
+    for mirror in &mirrors {
+        // Only one broker compares configs and ACLs.
+        let (unseen, is_in_charge) = (mirror.unseen(), mirror.acls.is_some());
+        for subject in
+            Subject::ALL.into_iter().filter(|it| is_in_charge || matches!(it, Subject::Records | Subject::Groups))
+        {
+            let count = unseen.iter().filter(|it| it.subject == subject).count();
+            out.put(&table::MIRROR_NOT_SEEN, &[&mirror.name, &subject.name().to_lowercase()], count);
+        }
     }
     for mirror in &mirrors {
         let count = mirror.topics.iter().flat_map(Topic::with_unknown_lag).count();

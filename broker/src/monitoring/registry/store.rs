@@ -53,7 +53,6 @@ pub(super) struct Store {
     node: Arc<Node>,
     runtime: Handle,
     compatibility: Level,
-    group: String,
     state: RefCell<State>,
     /// When the topic was last read from its start.
     load_began_ms: Cell<i64>,
@@ -91,12 +90,11 @@ enum Attempt {
 }
 
 impl Store {
-    pub(super) fn new(node: Arc<Node>, runtime: Handle, compatibility: Level, group: String) -> Self {
+    pub(super) fn new(node: Arc<Node>, runtime: Handle, compatibility: Level) -> Self {
         Self {
             node,
             runtime,
             compatibility,
-            group,
             state: RefCell::default(),
             load_began_ms: Cell::new(0),
             reads_begun: Cell::new(0),
@@ -215,7 +213,11 @@ impl Store {
     fn decide(&self, call: &Call<'_>, read_only: Option<String>) -> Outcome {
         let metadata = self.node.image();
         let may_describe = |topic: &str| call.caller.may_describe(&self.node, &metadata, topic);
-        let settings = Settings { compatibility: self.compatibility, read_only, may_describe: &may_describe };
+        let topic = metadata.topics.by_name(self.node.config.schema_topic());
+        let parting = topic.and_then(|topic| metadata.mirrors.partition(topic.id, 0).parting);
+        let forced_stop_ms = parting.filter(|parting| parting.is_forced).map(|parting| parting.at_ms);
+        let settings =
+            Settings { compatibility: self.compatibility, read_only, forced_stop_ms, may_describe: &may_describe };
         self.state.borrow().image.answer(call.request, &settings, self.node.now())
     }
 
@@ -296,8 +298,8 @@ impl Store {
     }
 
     async fn other_writer(&self) -> Result<Option<String>, Failure> {
-        let (node, group) = (Arc::clone(&self.node), self.group.clone());
-        self.on_broker(async move { schemas::other_writer(&node, &group).await }).await
+        let node = Arc::clone(&self.node);
+        self.on_broker(async move { schemas::other_writer(&node).await }).await
     }
 
     /// Runs `work` on the runtime that owns the partitions and the connections to other brokers. Dropping the call ends it.

@@ -6,7 +6,7 @@ use milena_protocol::record_batch::{self, BatchHeader};
 use milena_protocol::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::{AppendInfo, Log, Replicated};
-use crate::error::{AppendError, UnexpectedAppendOffset};
+use crate::error::{AppendError, ReadError, UnexpectedAppendOffset};
 use crate::planted::{self, Bug};
 use crate::validate::ValidationError;
 
@@ -85,6 +85,28 @@ impl Log {
             markers.extend_from_slice(&marker);
         }
         self.append_as_follower(&markers, now)
+    }
+
+    /// The first offset of the aborted transactions whose markers end the log, and the offset of the first of these markers. Both
+    /// are the log end if there is no such marker. They come from the log, because an earlier leader may have aborted.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn last_aborts(&self) -> Result<(Offset, Offset), ReadError> {
+        let (end, mut window) = (self.log_end_offset, 64_i64);
+        loop {
+            let (mut first, mut markers) = (end, end);
+            let from = end.saturating_sub(window).max(self.log_start_offset());
+            for aborted in self.reader().aborted_transactions(from, end)?.iter().rev() {
+                if aborted.last_offset + 1 == markers {
+                    (first, markers) = (first.min(aborted.first_offset), aborted.last_offset);
+                }
+            }
+            if markers > from || from == self.log_start_offset() {
+                return Ok((first, markers));
+            }
+            window = window.saturating_mul(16);
+        }
     }
 
     /// Whether the log would notice a wrong sequence number of this producer.

@@ -1,18 +1,16 @@
 //! `kafka-cluster-mirrors.sh`, with the names of KIP-1279. No Kafka has the tool yet, so its output is Milena's own.
 
 mod describe;
+mod recover;
 mod session;
 mod stop;
 mod verify;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{
-    Error, TopicPartition,
-    mirrors::{Change, Request, State, Topic},
+    Error,
+    mirrors::{Change, Request, State},
 };
 use milena_mirror::secrets::{FILE_KEYS, embed};
 
@@ -33,9 +31,9 @@ const OPTIONS: &[Opt] = &[
     flag(&["list"], "List the mirrors."),
     flag(&["describe"], "Show states, ends, lag and troubles."),
     flag(&["pause"], "Hold the copy, and its log start."),
-    flag(&["resume"], "Go on after a pause, a failure or an interrupted --stop."),
+    flag(&["resume"], "Go on after a pause, a failure or an interrupted --stop. The log start follows the source again."),
     flag(&["stop"], "Cut over: wait for the last records, then make the topics writable."),
-    flag(&["recover"], "Delete the copy of failed topics, and copy them again."),
+    flag(&["recover"], "Set failed or diverged topics aside, and copy them again."),
     flag(&["verify"], "Compare both clusters. The exit code is 1 unless they are equal."),
     flag(&["delete"], "Delete a mirror whose topics are all stopped. The topics stay."),
     value(
@@ -99,7 +97,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "resume" => change(session, Change::Resume, "Resumed").await,
         "stop" if options.has("force") => Box::pin(stop::force(session)).await,
         "stop" => Box::pin(stop::run(session)).await,
-        "recover" => Box::pin(recover(session, &options)).await,
+        "recover" => Box::pin(recover::run(session, options.has("yes"))).await,
         "verify" => Box::pin(verify::run(session, config)).await,
         _ => delete(session).await,
     };
@@ -201,90 +199,13 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     Ok(())
 }
 
-async fn recover(session: &mut Session<'_>, options: &Options) -> Result<(), Error> {
-    let mut failed = session.mirror().await?.topics;
-    failed.retain(|topic| topic.state == State::Failed);
-    if failed.is_empty() {
-        return Err(refusal("No failed topic matches. --recover deletes only the copy of failed topics."));
-    }
-
-    let partitions: Vec<TopicPartition> =
-        describe::rows(&failed).map(|(topic, partition)| TopicPartition::new(&topic.name, partition.index)).collect();
-    let ranges = verify::log_ranges(&mut session.client, &partitions).await.unwrap_or_default();
-    session.say(losses(&failed, ranges));
-    if !options.has("yes") {
-        session.say(["Delete them? (y/n)".to_owned()]);
-        let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
-        if !["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()) {
-            return Err(refusal("Nothing is deleted. --yes deletes without asking."));
-        }
-    }
-
-    // The request names each topic, so that one that fails meanwhile stays.
-    for some in failed.chunks(50) {
-        let names: Vec<String> = some.iter().map(|topic| regex::escape(&topic.name)).collect();
-        let (mirror, topics) = (session.name().to_owned(), vec![names.join("|")]);
-        session.ask(&Request::ChangeMirrorTopics { mirror, topics, change: Change::Recover }).await?;
-    }
-    session.say([format!("Deleted the copy of {}.", counted(failed.len(), "topic"))]);
-    let failure = session.refresh().await?;
-    session.say(failure);
-    Ok(())
-}
-
-/// What `--recover` deletes. `ranges` has the offsets of the partitions in their order, as far as they are known.
-fn losses(failed: &[Topic], ranges: Vec<Result<Range<i64>, Error>>) -> Vec<String> {
-    let mut ranges = ranges.into_iter();
-    let mut lines = vec!["This deletes these topics here, with all their records and group offsets:".to_owned()];
-    for topic in failed {
-        lines.push(format!(
-            "  {} has failed: {}",
-            topic.name,
-            topic.reason.as_deref().unwrap_or("the reason is unknown")
-        ));
-        for partition in &topic.partitions {
-            let offsets = match ranges.next() {
-                Some(Ok(range)) if range.is_empty() => "no records".to_owned(),
-                Some(Ok(range)) => format!("the offsets {} to {}", range.start, range.end - 1),
-                _ => "all offsets; no leader names them".to_owned(),
-            };
-            lines.push(format!("    {}-{}: {offsets}", topic.name, partition.index));
-        }
-    }
-    lines.push("The mirror then copies what the source has. Records that only this cluster has are lost.".to_owned());
-    lines.push("To keep them, export them first, or run --stop --force instead.".to_owned());
-    lines
-}
-
 #[cfg(test)]
 mod tests {
-    use milena_client::mirrors::Partition;
-
     use super::*;
 
     fn check(line: &str) -> Result<&'static str, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         action(&Options::parse("", OPTIONS, &words).unwrap()).map_err(|end| end.stderr)
-    }
-
-    #[test]
-    fn a_recovery_names_each_reason_and_the_offsets_that_go() {
-        let topic = |name: &str| Topic {
-            name: name.to_owned(),
-            reason: Some(format!("reason of {name}")),
-            partitions: (0..2).map(|index| Partition { index, ..Partition::default() }).collect(),
-            ..Topic::default()
-        };
-        let lines = losses(&[topic("a"), topic("b")], vec![Ok(3..10), Err(refusal("no leader")), Ok(5..5)]);
-        let expected = [
-            "  a has failed: reason of a",
-            "    a-0: the offsets 3 to 9",
-            "    a-1: all offsets; no leader names them",
-            "  b has failed: reason of b",
-            "    b-0: no records",
-            "    b-1: all offsets; no leader names them",
-        ];
-        assert_eq!(lines[1..7], expected);
     }
 
     #[test]

@@ -8,11 +8,10 @@ use std::{
     collections::BTreeMap,
     fs,
     future::{Ready, ready},
-    io,
     path::{self, Path},
 };
 
-use crate::{
+use crate::{segment::unreadable, 
     java,
     options::{Opt, Options, flag, optional, value},
     shell::{End, Shell},
@@ -123,9 +122,6 @@ fn read(path: &Path) -> Result<Vec<u8>, End> {
     fs::read(path).map_err(|error| unreadable(path, &error))
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> End {
-    End::failed(format!("{}: {error}", path.display()))
-}
 
 /// As Java prints an `OptionalLong`.
 fn optional_long(number: Option<i64>) -> String {

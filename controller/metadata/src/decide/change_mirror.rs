@@ -133,7 +133,8 @@ fn create(draft: &mut Draft, mirror: Mirror) -> Result<(), ApiError> {
     }
     if draft.image.cluster.as_ref().is_some_and(|cluster| cluster.cluster_id == *source) {
         return Err(ApiError::invalid_request(format!(
-            "The source has the id of this cluster, {source}. Set bootstrap.servers to the brokers of another cluster."
+            "The source has the id of this cluster, {source}. Check bootstrap.servers. If it is another cluster, one of the two must \
+             begin with another id: all containers without CLUSTER_ID get the same one."
         )));
     }
     check_size(&mirror.config)?;

@@ -7,10 +7,14 @@ use milena_protocol::wire::{Reader, WireError, Writer};
 use uuid::Uuid;
 
 use super::RecordError;
-use crate::mirror::{Mirror, MirrorConfig, MirrorState, MirroredPartition, MirroredTopic, Reached, Rule};
+use crate::mirror::{Mirror, MirrorConfig, MirrorState, MirroredPartition, MirroredTopic, Parting, Reached, Rule};
 
-/// The tag of [`MirroredPartition::stop_epoch`].
+// The tags of a `MirroredPartition`.
 const STOP_EPOCH: u32 = 0;
+const TOMBSTONES_MS: u32 = 1;
+const JOINED_AT: u32 = 2;
+const OWN_FROM: u32 = 3;
+const PARTING: u32 = 4;
 
 /// A change of a mirror, or of what it has copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,6 +75,11 @@ impl MirrorRecord {
                 if let Some(epoch) = partition.stop_epoch {
                     tagged.field_if(true, STOP_EPOCH, |field| field.int32(epoch));
                 }
+                let &MirroredPartition { tombstones_ms, joined_at, own_from, parting, .. } = partition;
+                for (tag, value) in [(TOMBSTONES_MS, tombstones_ms), (JOINED_AT, joined_at), (OWN_FROM, own_from)] {
+                    tagged.field_if(value.is_some(), tag, |field| field.int64(value.unwrap_or_default()));
+                }
+                tagged.field_if(parting.is_some(), PARTING, |field| encode_parting(field, parting.unwrap_or_default()));
                 return;
             }
             Self::Acl { id, mirrors } => {
@@ -106,24 +115,47 @@ impl MirrorRecord {
                 partition_id: reader.int32()?,
                 partition: MirroredPartition {
                     stop_offset: decode_option(reader, Reader::int64)?,
-                    stop_epoch: None,
                     joins_at: decode_option(reader, Reader::int64)?,
                     reached: decode_option(reader, |reader| {
                         Ok(Reached { offset: reader.int64()?, at_ms: reader.int64()? })
                     })?,
+                    ..MirroredPartition::default()
                 },
             },
             5 => Self::Acl { id: reader.uuid()?, mirrors: reader.array(1, Reader::string)? },
             _ => return Err(RecordError::InvalidField("kind of mirror record")),
         };
         reader.tagged_fields(|tag, field| {
-            if let (STOP_EPOCH, Self::Partition { partition, .. }) = (tag, &mut record) {
-                partition.stop_epoch = Some(field.int32()?);
+            let Self::Partition { partition, .. } = &mut record else { return Ok(()) };
+            match tag {
+                STOP_EPOCH => partition.stop_epoch = Some(field.int32()?),
+                TOMBSTONES_MS => partition.tombstones_ms = Some(field.int64()?),
+                JOINED_AT => partition.joined_at = Some(field.int64()?),
+                OWN_FROM => partition.own_from = Some(field.int64()?),
+                PARTING => partition.parting = Some(decode_parting(field)?),
+                _ => {}
             }
             Ok(())
         })?;
         Ok(record)
     }
+}
+
+pub(super) fn encode_parting(writer: &mut Writer<'_>, parting: Parting) {
+    for value in [parting.shared_end, parting.copied_end, parting.log_start, parting.at_ms] {
+        writer.int64(value);
+    }
+    writer.boolean(parting.is_forced);
+}
+
+pub(super) fn decode_parting(reader: &mut Reader<'_>) -> Result<Parting, WireError> {
+    Ok(Parting {
+        shared_end: reader.int64()?,
+        copied_end: reader.int64()?,
+        log_start: reader.int64()?,
+        at_ms: reader.int64()?,
+        is_forced: reader.boolean()?,
+    })
 }
 
 pub(super) fn encode_state(writer: &mut Writer<'_>, state: MirrorState) {

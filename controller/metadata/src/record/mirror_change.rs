@@ -1,14 +1,17 @@
 //! A [`ChangeMirror`] as bytes, for a node that forwards it to the active controller. It shares its fields with the records.
+//!
+//! The details of joins and reports follow their lists, so that a node of format 4 can ignore them or leave them out.
 
 use bytes::BytesMut;
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 
 use super::RecordError;
 use super::mirror::{
-    decode_keys, decode_option, decode_rules, decode_state, encode_keys, encode_option, encode_rules, encode_state,
+    decode_keys, decode_option, decode_parting, decode_rules, decode_state, encode_keys, encode_option, encode_parting,
+    encode_rules, encode_state,
 };
 use crate::acl::Acl;
-use crate::mirror::{ChangeMirror, Finding, MirrorChange, MirrorConfig, PartitionReport, Reached, SourceTopic};
+use crate::mirror::{ChangeMirror, Finding, Join, MirrorChange, MirrorConfig, PartitionReport, Reached, SourceTopic};
 
 impl ChangeMirror {
     /// Appends its bytes.
@@ -27,8 +30,13 @@ impl ChangeMirror {
                 encode_rules(writer, rules);
             }
             MirrorChange::Follow(topics) => {
-                writer.int8(4);
+                // An older controller must refuse a divergence, which it would take for a join.
+                let joins = || topics.iter().filter_map(|topic| topic.joins.as_ref());
+                writer.int8(if joins().any(|join| join.divergence.is_some()) { 10 } else { 4 });
                 writer.array(topics, encode_topic);
+                for join in joins() {
+                    encode_join_details(writer, join);
+                }
             }
             MirrorChange::SetState { topics, state, rules } => {
                 writer.int8(5);
@@ -52,6 +60,13 @@ impl ChangeMirror {
                 writer.int32(*broker_id);
                 writer.int64(*broker_epoch);
                 writer.array(reports, encode_report);
+                for report in reports {
+                    match report.finding {
+                        Finding::Joined => {}
+                        Finding::Reached(_, tombstones_ms) => encode_option(writer, tombstones_ms, Writer::int64),
+                        Finding::Ended(_, parting) => encode_option(writer, parting, encode_parting),
+                    }
+                }
             }
             MirrorChange::Acls(acls) => {
                 writer.int8(9);
@@ -73,7 +88,15 @@ impl ChangeMirror {
             }
             2 => MirrorChange::Delete,
             3 => MirrorChange::AddRules(decode_rules(reader)?),
-            4 => MirrorChange::Follow(reader.array(23, decode_topic)?),
+            4 | 10 => {
+                let mut topics = reader.array(23, decode_topic)?;
+                if reader.remaining() > 0 {
+                    for join in topics.iter_mut().filter_map(|topic| topic.joins.as_mut()) {
+                        decode_join_details(reader, join)?;
+                    }
+                }
+                MirrorChange::Follow(topics)
+            }
             5 => MirrorChange::SetState {
                 topics: reader.uuids()?,
                 state: decode_state(reader)?,
@@ -84,7 +107,15 @@ impl ChangeMirror {
             8 => {
                 let (broker_id, broker_epoch) = (reader.int32()?, reader.int64()?);
                 let reports: Option<Vec<_>> = reader.array(25, decode_report)?.into_iter().collect();
-                let reports = reports.ok_or(RecordError::InvalidField("kind of report"))?;
+                let mut reports = reports.ok_or(RecordError::InvalidField("kind of report"))?;
+                let has_details = reader.remaining() > 0;
+                for report in reports.iter_mut().filter(|_| has_details) {
+                    match &mut report.finding {
+                        Finding::Joined => {}
+                        Finding::Reached(_, tombstones_ms) => *tombstones_ms = decode_option(reader, Reader::int64)?,
+                        Finding::Ended(_, parting) => *parting = decode_option(reader, decode_parting)?,
+                    }
+                }
                 MirrorChange::Report { broker_id, broker_epoch, reports }
             }
             9 => MirrorChange::Acls(reader.array(7, Acl::decode)?),
@@ -99,7 +130,7 @@ fn encode_topic(writer: &mut Writer<'_>, topic: &SourceTopic) {
     writer.uuid(topic.source_topic_id);
     writer.int32(topic.partitions);
     encode_keys(writer, &topic.configs);
-    encode_option(writer, topic.joins.as_ref(), |writer, (topic_id, offsets)| {
+    encode_option(writer, topic.joins.as_ref(), |writer, Join { topic_id, offsets, .. }| {
         writer.uuid(*topic_id);
         writer.array(offsets, |writer, offset| writer.int64(*offset));
     });
@@ -111,8 +142,26 @@ fn decode_topic(reader: &mut Reader<'_>) -> Result<SourceTopic, WireError> {
         source_topic_id: reader.uuid()?,
         partitions: reader.int32()?,
         configs: decode_keys(reader)?,
-        joins: decode_option(reader, |reader| Ok((reader.uuid()?, reader.array(8, Reader::int64)?)))?,
+        joins: decode_option(reader, |reader| {
+            Ok(Join { topic_id: reader.uuid()?, offsets: reader.array(8, Reader::int64)?, ..Join::default() })
+        })?,
     })
+}
+
+fn encode_join_details(writer: &mut Writer<'_>, join: &Join) {
+    writer.int64(join.stopped_at_ms);
+    writer.array(&join.acls, |writer, acl| acl.encode(writer));
+    encode_option(writer, join.divergence.as_ref(), |writer, (reason, own_from)| {
+        writer.string(reason);
+        writer.array(own_from, |writer, offset| writer.int64(*offset));
+    });
+}
+
+fn decode_join_details(reader: &mut Reader<'_>, join: &mut Join) -> Result<(), WireError> {
+    join.stopped_at_ms = reader.int64()?;
+    join.acls = reader.array(7, Acl::decode)?;
+    join.divergence = decode_option(reader, |reader| Ok((reader.string()?, reader.array(8, Reader::int64)?)))?;
+    Ok(())
 }
 
 fn encode_report(writer: &mut Writer<'_>, report: &PartitionReport) {
@@ -121,12 +170,12 @@ fn encode_report(writer: &mut Writer<'_>, report: &PartitionReport) {
     writer.int32(report.leader_epoch);
     match report.finding {
         Finding::Joined => writer.int8(0),
-        Finding::Reached(reached) => {
+        Finding::Reached(reached, _) => {
             writer.int8(1);
             writer.int64(reached.offset);
             writer.int64(reached.at_ms);
         }
-        Finding::Ended(offset) => {
+        Finding::Ended(offset, _) => {
             writer.int8(2);
             writer.int64(offset);
         }
@@ -138,8 +187,8 @@ fn decode_report(reader: &mut Reader<'_>) -> Result<Option<PartitionReport>, Wir
     let (topic_id, partition_id, leader_epoch) = (reader.uuid()?, reader.int32()?, reader.int32()?);
     let finding = match reader.int8()? {
         0 => Finding::Joined,
-        1 => Finding::Reached(Reached { offset: reader.int64()?, at_ms: reader.int64()? }),
-        2 => Finding::Ended(reader.int64()?),
+        1 => Finding::Reached(Reached { offset: reader.int64()?, at_ms: reader.int64()? }, None),
+        2 => Finding::Ended(reader.int64()?, None),
         _ => return Ok(None),
     };
     Ok(Some(PartitionReport { topic_id, partition_id, leader_epoch, finding }))

@@ -9,8 +9,8 @@ use kafka_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
 use milena_metadata::image::MILENA_VERSION;
 use milena_metadata::mirror::MirrorState::{self, Ending, Failed, Forced, Mirroring, Paused, Stopped, Stopping};
 use milena_metadata::mirror::{
-    ChangeMirror, Finding, MirrorChange, MirrorConfig, MirrorOutcome, MirroredPartition, NEXT_BATCH, PartitionReport,
-    Reached, Rule, SourceTopic,
+    ChangeMirror, Finding, Join, MirrorChange, MirrorConfig, MirrorOutcome, MirroredPartition, NEXT_BATCH, Parting,
+    PartitionReport, Reached, Rule, SourceTopic,
 };
 use milena_metadata::record::{ClusterRecord, decode_all, encode_all};
 use milena_metadata::recovery::recover;
@@ -69,6 +69,15 @@ fn config(password: &str) -> MirrorConfig {
 
 pub(crate) fn creation(source_cluster_id: &str) -> MirrorChange {
     MirrorChange::Create { config: config("secret"), source_cluster_id: source_cluster_id.into() }
+}
+
+fn ended_at(end: i64) -> Finding {
+    Finding::Ended(end, Some(Parting { shared_end: end, copied_end: end, log_start: 0, at_ms: 7, is_forced: true }))
+}
+
+fn joining(topic_id: Uuid, offsets: &[i64]) -> SourceTopic {
+    let join = Join { topic_id, offsets: offsets.to_vec(), stopped_at_ms: 5, ..Join::default() };
+    SourceTopic { joins: Some(join), ..source("t", 3) }
 }
 
 fn source(name: &str, partitions: i32) -> SourceTopic {
@@ -131,8 +140,8 @@ fn in_state(wanted: MirrorState) -> Cluster {
         _ => step(&mut cluster, |cluster| set(cluster, wanted)),
     }
     if wanted == Stopped {
-        step(&mut cluster, |cluster| report(cluster, 0, Finding::Ended(5)));
-        step(&mut cluster, |cluster| report(cluster, 1, Finding::Ended(5)));
+        step(&mut cluster, |cluster| report(cluster, 0, ended_at(5)));
+        step(&mut cluster, |cluster| report(cluster, 1, ended_at(5)));
     }
     assert_eq!(state(&cluster), wanted);
     cluster
@@ -256,19 +265,19 @@ fn a_cut_over_has_no_way_back() {
 fn a_partition_takes_writes_from_the_epoch_after_its_stop_offset() {
     let cluster = &mut in_state(Stopping);
     let topic_id = cluster.topic("t").id;
-    let early = report(cluster, 0, Finding::Ended(4));
+    let early = report(cluster, 0, ended_at(4));
     accepts(cluster, "old", early.clone());
     assert_eq!(partition(cluster, 0).stop_offset, None);
 
     step(cluster, |cluster| set(cluster, Ending));
-    let ended = cluster.decide(operation("old", report(cluster, 0, Finding::Ended(5))));
+    let ended = cluster.decide(operation("old", report(cluster, 0, ended_at(5))));
     assert_eq!(cluster.apply(&ended.records).mirrored_topics, BTreeSet::from([topic_id]));
     accepts(cluster, "old", early);
     assert_eq!((partition(cluster, 0).stop_offset, leader_epochs(cluster)), (Some(5), vec![1, 0]));
     assert_eq!(partition(cluster, 0).stop_epoch, Some(0));
     assert_eq!([0, 1].map(|index| cluster.image.mirrors.refuses_writes(topic_id, index)), [None, Some(Ending)]);
 
-    step(cluster, |cluster| report(cluster, 1, Finding::Ended(0)));
+    step(cluster, |cluster| report(cluster, 1, ended_at(0)));
     assert_eq!((state(cluster), cluster.image.mirrors.refuses_writes(topic_id, 2)), (Stopped, None));
 }
 
@@ -276,7 +285,7 @@ fn a_partition_takes_writes_from_the_epoch_after_its_stop_offset() {
 fn only_the_present_leader_reports_and_only_progress_counts() {
     let cluster = &mut in_state(Mirroring);
     let reached = Reached { offset: 9, at_ms: 2000 };
-    let wanted = report(cluster, 0, Finding::Reached(reached));
+    let wanted = report(cluster, 0, Finding::Reached(reached, Some(70)));
     let MirrorChange::Report { broker_id, broker_epoch, reports } = wanted.clone() else { panic!() };
     let other = cluster.image.brokers.get(3 - broker_id).unwrap();
     for (broker_id, broker_epoch, leader_epoch) in
@@ -291,8 +300,10 @@ fn only_the_present_leader_reports_and_only_progress_counts() {
 
     let records = cluster.decide(operation("old", wanted)).records;
     assert!(cluster.apply(&records).is_empty());
-    step(cluster, |cluster| report(cluster, 0, Finding::Reached(Reached { offset: 8, at_ms: 3000 })));
-    assert_eq!(partition(cluster, 0).reached, Some(reached));
+    step(cluster, |cluster| report(cluster, 0, Finding::Reached(Reached { offset: 8, at_ms: 3000 }, Some(90))));
+    assert_eq!((partition(cluster, 0).reached, partition(cluster, 0).tombstones_ms), (Some(reached), Some(70)));
+    step(cluster, |cluster| report(cluster, 0, Finding::Reached(reached, Some(60))));
+    assert_eq!(partition(cluster, 0).tombstones_ms, Some(60));
 }
 
 #[test]
@@ -300,7 +311,7 @@ fn a_recovery_deletes_only_a_failed_topic_that_never_took_writes() {
     let cluster = &mut in_state(Ending);
     let recovery = MirrorChange::Recover(vec![cluster.topic("t").id]);
     refuses(cluster, "old", recovery.clone(), ResponseError::InvalidRequest, "no failed topic");
-    step(cluster, |cluster| report(cluster, 0, Finding::Ended(5)));
+    step(cluster, |cluster| report(cluster, 0, ended_at(5)));
     step(cluster, failure);
     assert_eq!(leader_epochs(cluster), [1, 1]);
     refuses(cluster, "old", recovery, ResponseError::InvalidRequest, "records that the source lacks");
@@ -355,7 +366,6 @@ fn a_topic_joins_a_mirror_in_a_new_leader_epoch() {
     for (mut cluster, epoch) in [(ordinary, 1), (in_state(Stopped), 2)] {
         let cluster = &mut cluster;
         let topic_id = cluster.topic("t").id;
-        let joining = |id, offsets: &[i64]| SourceTopic { joins: Some((id, offsets.to_vec())), ..source("t", 3) };
         accepts(cluster, "back", creation("new"));
         leaves_out(cluster, "back", joining(Uuid::max(), &[7, 8]), "another topic");
         leaves_out(cluster, "back", joining(topic_id, &[7]), "has copied 1");
@@ -367,7 +377,46 @@ fn a_topic_joins_a_mirror_in_a_new_leader_epoch() {
         let joined = report(cluster, 0, Finding::Joined);
         accepts(cluster, "back", joined);
         assert_eq!([0, 1, 2].map(|index| partition(cluster, index).joins_at), [None, Some(8), None]);
+        assert_eq!(
+            partition(cluster, 1).reached,
+            Some(Reached { offset: 8, at_ms: 5 }),
+            "the time of the source's stop"
+        );
     }
+}
+
+#[test]
+fn a_diverged_topic_fails_at_once_and_never_counts_as_a_copy() {
+    let cluster = &mut Cluster::with_brokers(1);
+    create(cluster, vec![new_topic("t", 2, 1)]);
+    accepts(cluster, "old", creation("new"));
+    let mut topic = joining(cluster.topic("t").id, &[1, 3]);
+    topic.joins.as_mut().unwrap().divergence = Some(("own records".into(), vec![2, 3]));
+    accepts(cluster, "old", MirrorChange::Follow(vec![topic]));
+    assert_eq!((state(cluster), leader_epochs(cluster), partition(cluster, 0).own_from), (Failed, vec![1, 1], Some(2)));
+
+    step(cluster, |cluster| set(cluster, Forced));
+    step(cluster, |cluster| report(cluster, 0, ended_at(5)));
+    assert_eq!(partition(cluster, 0).parting.map(|it| (it.shared_end, it.copied_end)), Some((1, 2)));
+}
+
+#[test]
+fn a_failed_copy_shares_nothing_after_its_forced_stop() {
+    for (present, shared_end) in [(Paused, 5), (Failed, 0)] {
+        let cluster = &mut in_state(present);
+        step(cluster, |cluster| set(cluster, Forced));
+        step(cluster, |cluster| report(cluster, 0, ended_at(5)));
+        assert_eq!(partition(cluster, 0).parting.map(|it| it.shared_end), Some(shared_end));
+    }
+}
+
+#[test]
+fn a_report_of_format_4_has_no_details() {
+    let cluster = &mut in_state(Ending);
+    let request = |finding| ChangeMirror { mirror: "old".into(), change: report(cluster, 0, finding) };
+    let (older, mut bytes) = (request(Finding::Ended(5, None)), BytesMut::new());
+    older.encode(&mut bytes);
+    assert_eq!(ChangeMirror::decode(&bytes[..bytes.len() - 1]), Ok(older));
 }
 
 #[test]

@@ -56,6 +56,13 @@ fn current_topic_id(at: At<'_>, name: &str) -> Uuid {
     at.image.topics.by_name(name).map_or_else(Uuid::nil, |topic| topic.id)
 }
 
+/// The lowest value that an offset shows. A mirror copies the log start sooner than offsets, so a forced cut-over can leave a copied
+/// offset below the log start. A consumer would then jump to the end.
+fn lowest(at: At<'_>, topic_id: Uuid, partition: i32, offset: &Committed) -> i64 {
+    let parting = offset.value.is_copy.then(|| at.image.mirrors.partition(topic_id, partition).parting);
+    parting.flatten().map_or(i64::MIN, |parting| parting.log_start)
+}
+
 /// The offsets as one request sees them.
 struct Visible<'a> {
     offsets: &'a Offsets,
@@ -80,7 +87,7 @@ impl Visible<'_> {
         let rows = topic.partition_indexes.iter().map(|&partition| {
             let key = names.map(|(group, topic)| Key { group, topic, partition });
             let offset = key.and_then(|key| self.get(&key)).filter(|offset| offset.is_for(topic_id));
-            self.row(key, partition, offset)
+            self.row(key, partition, offset.map(|it| (it, lowest(at, topic_id, partition, it))))
         });
         OffsetFetchResponseTopics::default()
             .with_name(topic.name.clone())
@@ -103,14 +110,23 @@ impl Visible<'_> {
             };
             current = Some((key.topic, topic_id));
             if let (Some(topic), true) = (topics.last_mut(), offset.is_for(topic_id)) {
-                topic.partitions.push(self.row(Some(*key), key.partition, Some(offset)));
+                topic.partitions.push(self.row(
+                    Some(*key),
+                    key.partition,
+                    Some((offset, lowest(at, topic_id, key.partition, offset))),
+                ));
             }
         }
         topics.retain(|topic| !topic.partitions.is_empty());
         topics
     }
 
-    fn row(&self, key: Option<Key>, partition: i32, offset: Option<&Committed>) -> OffsetFetchResponsePartitions {
+    fn row(
+        &self,
+        key: Option<Key>,
+        partition: i32,
+        offset: Option<(&Committed, i64)>,
+    ) -> OffsetFetchResponsePartitions {
         let row = OffsetFetchResponsePartitions::default()
             .with_partition_index(partition)
             .with_committed_offset(-1)
@@ -120,8 +136,8 @@ impl Visible<'_> {
             return row.with_error_code(ResponseError::UnstableOffsetCommit.code());
         }
         match offset {
-            Some(Committed { value, .. }) => row
-                .with_committed_offset(value.offset)
+            Some((Committed { value, .. }, lowest)) => row
+                .with_committed_offset(value.offset.max(lowest))
                 .with_committed_leader_epoch(value.leader_epoch)
                 .with_metadata(Some(wire(&value.metadata))),
             None => row,

@@ -14,7 +14,7 @@ fn an_idle_partition_ends_after_one_fetch_and_one_question_for_the_end() {
     assert_eq!(stop_offset(&mut world), None);
     world.set(MirrorState::Ending);
     world.run(2 * STEP_MS);
-    assert_eq!(world.findings, [Finding::Ended(20)]);
+    assert!(matches!(world.findings[..], [Finding::Ended(20, Some(it))] if it.shared_end == 20 && !it.is_forced));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn records_behind_the_stop_are_late_unless_the_source_mirrors_them() {
         world.source.delete_up_to(25);
         world.run(5_000);
         assert!(world.copy.asks_who_wrote(world.now()));
-        world.copy.on_followed_back(is_followed_back);
+        world.copy.on_copy_at_source(is_followed_back.then(crate::api::Topic::default).as_ref(), 0, world.now());
         world.run(10_000);
         assert_eq!((world.progress().late_records, world.ours.start, world.ours.end), (Some(late_records), 0, 20));
         assert_eq!(world.notices, notices);

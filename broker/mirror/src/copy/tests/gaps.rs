@@ -7,7 +7,8 @@ const RETENTION_MS: i64 = 100_000;
 /// A compacted topic whose copy has caught up, and has then paused.
 fn paused_for(time_ms: i64) -> World {
     let mut world = World::caught_up();
-    world.change(|terms| terms.delete_retention_ms = Some(RETENTION_MS));
+    world.compact(Some(RETENTION_MS));
+    world.elect_here();
     world.run(20_000);
     world.set(MirrorState::Paused);
     world.run(time_ms);
@@ -73,7 +74,8 @@ fn an_end_that_our_log_has_lost_does_not_count() {
 #[test]
 fn an_empty_log_is_never_late() {
     let mut world = World::new(Log::of((1..9).map(|index| batch(index * 10, index * 10 + 5, 3))));
-    world.change(|terms| terms.delete_retention_ms = Some(RETENTION_MS));
+    world.compact(Some(RETENTION_MS));
+    world.elect_here();
     world.elapsed_ms = 5 * RETENTION_MS;
     world.check_copies_up_to(85);
 }
@@ -88,10 +90,11 @@ fn half_of_the_time_gives_one_warning() {
 }
 
 #[test]
-fn only_compacted_topics_report_what_they_have_reached() {
-    for (retention_ms, reports) in [(None, 0), (Some(86_400_000), 0), (Some(RETENTION_MS), 3), (Some(1), 30)] {
+fn a_topic_reports_what_it_has_reached_as_often_as_its_tombstones_need() {
+    for (retention_ms, reports) in [(None, 0), (Some(DAY_MS), 1), (Some(RETENTION_MS), 4), (Some(1), 30)] {
         let mut world = World::caught_up();
-        world.change(|terms| terms.delete_retention_ms = retention_ms);
+        world.compact(retention_ms);
+        world.elect_here();
         world.run(30_000);
         assert_eq!(world.findings.len(), reports, "{retention_ms:?}");
     }
@@ -101,9 +104,62 @@ fn only_compacted_topics_report_what_they_have_reached() {
 fn empty_answers_of_a_tier_or_a_full_answer_are_no_gap() {
     for (retention_ms, is_idle) in [(None, true), (Some(RETENTION_MS), false)] {
         let mut world = World::caught_up();
-        world.change(|terms| terms.delete_retention_ms = retention_ms);
+        world.compact(retention_ms);
+        world.elect_here();
         world.answer = Some(Answer::Records { records: Bytes::new(), start: 0, end: 30, is_idle });
         world.run(30_000);
         assert_eq!(world.progress().lag_records, Some(10));
     }
+}
+
+#[test]
+fn a_raised_value_or_another_policy_counts_only_after_the_copy_has_caught_up() {
+    for (later, has_new_leader) in [(Some(DAY_MS), false), (Some(DAY_MS), true), (None, false), (None, true)] {
+        let mut world = paused_for(RETENTION_MS / 2);
+        world.set(MirrorState::Paused);
+        world.compact(later);
+        world.run(RETENTION_MS);
+        if has_new_leader {
+            world.elect_here();
+        }
+        world.set(MirrorState::Mirroring);
+        with_gap(world, vec![batch(25, 30, 3)]).check_fails("offsets 20 to 24");
+    }
+
+    let mut world = paused_for(0);
+    world.compact(Some(DAY_MS));
+    world.run(2 * REFRESH_MS);
+    world.set(MirrorState::Paused);
+    world.run(2 * RETENTION_MS);
+    world.elect_here();
+    world.set(MirrorState::Mirroring);
+    with_gap(world, vec![batch(25, 30, 3)]).check_copies_up_to(30);
+}
+
+/// This cluster's configs never change here, as during an outage or with excluded keys.
+#[test]
+fn a_compaction_that_only_the_source_knows_fails_a_late_copy() {
+    for is_compacted in [true, false] {
+        let mut world = World::caught_up();
+        (world.answer, world.cleanup) = (Some(Answer::Broken("no connection".to_owned())), None);
+        world.run(RETENTION_MS);
+        (world.answer, world.cleanup) = (None, Some(Cleanup { is_compacted, delete_retention_ms: RETENTION_MS }));
+        with_gap(world, vec![batch(25, 30, 3)]).check_fails("offsets 20 to 24");
+    }
+}
+
+#[test]
+fn a_first_copy_takes_its_time_for_the_gaps_of_an_earlier_compaction() {
+    let mut world = World::new(Log::of((1..9).map(|index| batch(index * 10, index * 10 + 5, 3))));
+    world.cleanup = Some(Cleanup { is_compacted: false, delete_retention_ms: 0 });
+    world.check_copies_up_to(85);
+}
+
+#[test]
+fn a_gap_waits_for_the_configs_of_the_source() {
+    let mut world = with_gap(paused_for(0), vec![batch(25, 30, 3)]);
+    world.cleanup = None;
+    world.check_waits("no right");
+    world.cleanup = Some(cleanup(Some(RETENTION_MS)));
+    world.check_copies_up_to(30);
 }

@@ -208,15 +208,35 @@ fn a_topic_joins_only_with_the_sources_end_and_batch() {
     let joining = |ours: Log| {
         let mut world = World::new(Log::of([batch(0, 10, 3), batch(10, 20, 3), batch(20, 30, 3)]));
         (world.ours, world.terms.stored.joins_at) = (ours, Some(20));
-        world.terms.delete_retention_ms = Some(86_400_000);
+        // The controller stores this for a source that does not name the time of its stop.
+        world.terms.stored.reached = Some(Reached { offset: 20, at_ms: 0 });
+        world.compact(Some(DAY_MS));
         world.elect_here();
         world
     };
     let mut world = joining(Log::of([batch(10, 20, 0)]));
     world.check_copies_up_to(30);
-    assert_eq!(world.findings, [Finding::Reached(Reached { offset: 20, at_ms: START_MS - 500 }), Finding::Joined]);
+    assert_eq!(
+        world.findings,
+        [Finding::Reached(Reached { offset: 20, at_ms: START_MS - 500 }, Some(DAY_MS)), Finding::Joined]
+    );
 
     joining(Log::of([other(10, 20, 0)])).check_fails("other records");
     joining(Log::of([batch(10, 20, 0), batch(20, 22, 0)])).check_fails("only this cluster has the offsets 20 to 21");
     joining(Log::of([batch(0, 10, 0)])).check_fails("only the source has the offsets 10 to 19");
+}
+
+#[test]
+fn an_empty_copy_notices_a_source_that_starts_lower_unless_its_start_is_its_own() {
+    let restored = |joined_at| {
+        let mut world = World::caught_up();
+        world.source.delete_up_to(20);
+        world.check_copies_up_to(20);
+        world.source = Log::of([batch(0, 10, 3), other(10, 20, 4), other(20, 30, 4)]);
+        world.terms.stored.joined_at = joined_at;
+        world.elect_here();
+        world
+    };
+    restored(None).check_fails("may have been restored");
+    restored(Some(20)).check_copies_up_to(30);
 }

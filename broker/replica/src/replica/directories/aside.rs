@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use milena_protocol::TopicPartition;
+use milena_protocol::{Offset, TopicPartition};
 use milena_storage::aside;
 use milena_storage::error::DiskError;
 use uuid::Uuid;
@@ -27,14 +27,17 @@ impl Directory {
 }
 
 impl Directories {
-    /// Renames the log of a partition that the metadata does not give this broker to `-stray`.
-    pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition) {
+    /// Renames the log of a partition that the metadata does not give this broker to `-stray`, and notes `own_from` there.
+    pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition, own_from: Option<Offset>) {
         let Some(path) = self.with(log_dir, |dir| dir.partition_path(partition)) else { return };
-        if let Some(path) = self.rename_to_stray(log_dir, &path, partition) {
-            tracing::warn!(
-                target: "kafka.log.LogManager",
-                "The metadata gives this broker no replica of {partition}; its log is kept as {}", path.display()
-            );
+        let Some(path) = self.rename_to_stray(log_dir, &path, partition) else { return };
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "The metadata gives this broker no replica of {partition}; its log is kept as {}", path.display()
+        );
+        let note = |offset| self.with(log_dir, |dir| aside::note_own_from(&**dir.disk(), &path, offset));
+        if let Some(Err(error)) = own_from.and_then(note) {
+            tracing::warn!(target: "kafka.log.LogManager", "An export of {partition} will take all its records: {error}");
         }
     }
 

@@ -113,6 +113,14 @@ impl Partition {
         self.lock().await.open_transactions()
     }
 
+    /// As [`Log::last_aborts`].
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub async fn last_aborts(&self) -> Result<(Offset, Offset), PartitionError> {
+        self.with_log(|log| self.read(|_| log.last_aborts())).await
+    }
+
     /// The last batch of the log, committed or not. `None` if the log on this disk has no record.
     ///
     /// # Errors

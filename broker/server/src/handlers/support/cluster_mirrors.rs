@@ -82,6 +82,13 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
             topics = operations::change(node, checked(&mirror)?, &patterns, change, may_describe).await?;
             (mirror, format!("applied {change:?} to {} topics of {patterns:?}", topics.len()))
         }
+        Request::FailDivergedTopics { mirror, topics: names } => {
+            if !names.iter().all(|topic| OnTopic::listed(Describe).allows(context, topic.as_str())) {
+                return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, "you lack Describe on a topic"));
+            }
+            operations::fail_diverged(node, checked(&mirror)?, &names).await?;
+            (mirror, format!("closed the diverged topics {names:?} for their recovery"))
+        }
         Request::RefreshClusterMirror { mirror } => {
             let may_see = |trouble: &Trouble| shows_trouble(context, trouble);
             operations::refresh(node, checked(&mirror)?, may_see).await?;
@@ -111,6 +118,10 @@ fn describe(context: &Context<'_>, name: Option<String>) -> Vec<Mirror> {
     for mirror in &mut mirrors {
         mirror.topics.retain(|topic| OnTopic::listed(Describe).allows(context, topic.name.as_str()));
         mirror.groups.retain(|group| OnGroup::listed(Describe).allows(context, group.name.as_str()));
+        mirror.diverged.retain(|diverged| OnTopic::listed(Describe).allows(context, diverged.topic.as_str()));
+        for group in &mut mirror.groups {
+            group.topics_not_copied.retain(|topic| OnTopic::listed(Describe).allows(context, topic.as_str()));
+        }
         mirror.troubles.retain(|trouble| shows_trouble(context, trouble));
     }
     mirrors

@@ -1,6 +1,6 @@
 //! Asks the source who leads its partitions, and whether it mirrors ours.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use milena_mirror::copy::{Listings, Need};
-use milena_protocol::kafka_uuid;
+use milena_mirror::way_back::copies;
 use tokio::time::timeout;
 
 use super::led::Led;
@@ -53,10 +53,10 @@ pub(super) async fn ask_who_wrote(link: Arc<Link>) {
     let (all, at) = (link.copying.all(), now(&link.node));
     let asking: Vec<_> = all.values().filter(|led| led.copy.lock().asks_who_wrote(at)).collect();
     let mirrors = Box::pin(link.source.mirrors()).await.unwrap_or_default();
-    let topics = mirrors.into_iter().flat_map(|mirror| mirror.topics);
-    let followed: BTreeSet<_> = topics.filter_map(|topic| kafka_uuid::decode(&topic.source_topic_id?)).collect();
+    let copies: BTreeMap<_, _> = copies(&mirrors).collect();
     for led in asking {
-        led.copy.lock().on_followed_back(followed.contains(&led.partition.topic_id));
+        let (copy, index) = (copies.get(&led.partition.topic_id).copied(), led.partition.topic_partition.partition);
+        led.copy.lock().on_copy_at_source(copy, index, now(&link.node));
     }
 }
 

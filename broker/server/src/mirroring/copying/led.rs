@@ -93,22 +93,22 @@ impl Led {
             }
             Chore::Close { filler: None } => Ok(()),
             Chore::Close { filler: Some((at, batch)) } => {
-                self.partition.append_mirrored(leader_epoch, at, batch, link.node.now()).await.map(drop)
+                let appended = self.partition.append_mirrored(leader_epoch, at, batch, link.node.now()).await;
+                appended.map(drop).map_err(|error| error.to_string())
             }
-            Chore::Force => {
-                let aborted = self.partition.abort_mirrored_transactions(leader_epoch, link.node.now()).await;
-                aborted.map(|aborted| self.on_aborted(link, &transactions(aborted)))
-            }
+            Chore::Force => self.abort(link, leader_epoch).await,
         };
         let outcome = match prepared {
             Ok(()) => self.partition.end_mirror(leader_epoch).await.map_err(|error| error.to_string()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error),
         };
         self.copy.lock().on_closed(leader_epoch, outcome, now(&link.node));
     }
 
-    fn on_aborted(&self, link: &Link, aborted: &[Transaction]) {
-        for Transaction { producer_id, producer_epoch, first_offset } in aborted {
+    async fn abort(&self, link: &Link, leader_epoch: LeaderEpoch) -> Result<(), String> {
+        let aborted = self.partition.abort_mirrored_transactions(leader_epoch, link.node.now()).await;
+        let aborted = transactions(aborted.map_err(|error| error.to_string())?);
+        for Transaction { producer_id, producer_epoch, first_offset } in &aborted {
             tracing::warn!(
                 target: LOGGER,
                 "Mirror {} has aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}, from offset {first_offset} on",
@@ -116,7 +116,12 @@ impl Led {
                 self.partition.topic_partition
             );
         }
-        self.copy.lock().on_aborted(aborted);
+        self.copy.lock().on_aborted(&aborted);
+
+        // A damaged index must not hold a forced cut-over. Nothing then counts as shared.
+        let offsets = self.partition.last_aborts().await.unwrap_or((0, 0));
+        self.copy.lock().on_last_aborts(offsets);
+        Ok(())
     }
 
     /// Takes an answer. Returns what must be appended, and in which leader epoch.

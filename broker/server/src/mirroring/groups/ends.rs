@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::mirror::MirrorState;
 use milena_mirror::offsets::{End, Partition};
+use milena_mirror::way_back::{copies, follows_back};
 use milena_protocol::Offset;
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -18,17 +19,21 @@ use crate::node::Node;
 /// Time limit for the answer of another broker of this cluster.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// The stopped partitions that the source mirrors from this cluster, each with the epoch of its stop.
+pub(super) type FollowedBack = BTreeSet<(Partition, Option<i32>)>;
+
 /// Finds the end of each partition.
 /// Call it after reading the group offsets: if the source then still has the same topic id, the offsets belong to that topic.
 pub(super) async fn find(
     link: &Link,
-    partitions: BTreeSet<Partition>,
+    mut partitions: BTreeSet<Partition>,
     troubles: &Troubles,
 ) -> BTreeMap<Partition, End> {
+    let image = link.node.image();
+    skip_followed_back(link, &image, &mut partitions, troubles).await;
     if partitions.is_empty() {
         return BTreeMap::new();
     }
-    let image = link.node.image();
     let source_ids = source_ids(link, &image, &partitions, troubles).await;
     let high_watermarks = high_watermarks(&link.node, &image, &partitions).await;
 
@@ -43,6 +48,43 @@ pub(super) async fn find(
         ends.insert((id, index), End::new(mirrored, partition, source_ids.get(&id).copied(), high_watermark.copied()));
     }
     ends
+}
+
+/// Leaves out the partitions whose offsets at the source are copies of ours. They would come back in a circle, and undo a reset.
+async fn skip_followed_back(
+    link: &Link,
+    image: &MetadataImage,
+    partitions: &mut BTreeSet<Partition>,
+    troubles: &Troubles,
+) {
+    let stored = |&(id, index): &Partition| image.mirrors.partition(id, index);
+    let key = |partition: &Partition| (*partition, stored(partition).stop_epoch);
+    let mut followed = std::mem::take(&mut *link.groups.followed_back.lock());
+    followed.retain(|known| stored(&known.0).stop_offset.is_some() && key(&known.0) == *known);
+
+    if partitions.iter().any(|it| stored(it).stop_offset.is_some() && !followed.contains(&key(it))) {
+        match Box::pin(link.source.mirrors()).await {
+            Ok(mirrors) => {
+                let copies: BTreeMap<_, _> = copies(&mirrors).collect();
+                let is_followed = |partition: &&Partition| {
+                    let ours = stored(partition);
+                    let both = copies.get(&partition.0).zip(ours.stop_offset);
+                    both.is_some_and(|(copy, stop)| {
+                        follows_back(copy, partition.1, stop, ours.parting.map(|it| it.at_ms))
+                    })
+                };
+                followed.extend(partitions.iter().filter(is_followed).map(key));
+            }
+            // A mirror needs no right to see the source's mirrors.
+            Err(error) if error.is_refusal() => {}
+            Err(error) => {
+                troubles.of_all(error);
+                partitions.clear();
+            }
+        }
+    }
+    partitions.retain(|partition| !followed.contains(&key(partition)));
+    *link.groups.followed_back.lock() = followed;
 }
 
 /// The id that each topic has at the source, by its id here.

@@ -1,4 +1,4 @@
-//! Lists the source's groups, and reads their offsets. The broker that lists a group is its coordinator.
+//! Reads the offsets of the source's groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,85 +6,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::{join_all, try_join_all};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::ListGroupsRequest;
 use milena_metadata::image::MetadataImage;
-use milena_mirror::offsets::requests::{self, Answer, MANY_GROUPS, TOPIC_NAMES};
-use milena_mirror::offsets::{GROUPS_MAX, Offsets};
+use milena_mirror::offsets::Offsets;
+use milena_mirror::offsets::requests::{self, Answer, Committed, MANY_GROUPS, TOPIC_NAMES};
 use uuid::Uuid;
 
 use super::Troubles;
+use super::listing::{BROKERS_AT_ONCE, BYTES_MAX, Listed, TOO_MANY};
 use crate::mirroring::Link;
 use crate::mirroring::source::SourceError;
 
 const GROUPS_PER_REQUEST: usize = 200;
 /// Requests that one broker gets at the same time if each can name only one group. As many connections stay open.
 const SINGLE_REQUESTS: usize = 4;
-/// Maximum brokers of the source that are asked at the same time.
-const BROKERS_AT_ONCE: usize = 16;
-/// Maximum memory for the names of one round, and for its offsets.
-const BYTES_MAX: usize = 256 << 20;
 /// What an offset takes beside its metadata.
 const OFFSET_BYTES: usize = 200;
-const TOO_MANY: &str = "the source has too many. Leave some groups out with mirror.groups.exclude";
-
-/// A group of the source.
-pub(super) struct Listed {
-    pub(super) name: Arc<str>,
-    is_share_group: bool,
-    coordinator: i32,
-}
 
 /// A group with its offsets in mirrored partitions.
 pub(super) struct Read {
     pub(super) name: Arc<str>,
     pub(super) is_share_group: bool,
-    pub(super) offsets: Offsets,
-}
-
-/// The groups that the mirror copies. Without a trouble, every broker has answered.
-pub(super) async fn list(link: &Link, troubles: &Troubles) -> Vec<Listed> {
-    let no_topics: &[&str] = &[];
-    let brokers: Vec<i32> = match link.source.metadata(Some(no_topics)).await {
-        Ok(metadata) => metadata.brokers.iter().map(|broker| broker.node_id.0).collect(),
-        Err(error) => {
-            troubles.of_all(error);
-            Vec::new()
-        }
-    };
-
-    let (mut listed, mut bytes) = (Vec::new(), 0);
-    for some in brokers.chunks(BROKERS_AT_ONCE) {
-        let mut asked = Vec::with_capacity(some.len());
-        for broker in some {
-            asked.push(list_at(link, *broker));
-        }
-        for answer in join_all(asked).await {
-            for group in answer.inspect_err(|reason| troubles.of_all(reason)).unwrap_or_default() {
-                bytes += group.name.len();
-                if listed.len() == GROUPS_MAX || bytes > BYTES_MAX {
-                    troubles.of_all(TOO_MANY);
-                    return listed;
-                }
-                listed.push(group);
-            }
-        }
-    }
-    listed
-}
-
-async fn list_at(link: &Link, coordinator: i32) -> Result<Vec<Listed>, String> {
-    let answer = link.source.ask(Some(coordinator), |_| ListGroupsRequest::default()).await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    if let Some(error) = ResponseError::try_from_code(answer.error_code) {
-        return Err(format!("broker {coordinator} of the source does not list its groups: {error}"));
-    }
-
-    let groups = answer.groups.iter().filter(|group| link.settings.copies_group(group.group_id.as_str()));
-    let listed = groups.map(|group| {
-        let is_share_group = group.group_type.eq_ignore_ascii_case("share");
-        Listed { name: Arc::from(group.group_id.as_str()), is_share_group, coordinator }
-    });
-    Ok(listed.take(GROUPS_MAX + 1).collect())
+    pub(super) committed: Committed,
 }
 
 /// The groups whose offsets the source has named. Share groups come last, because they are slower to write.
@@ -131,8 +73,8 @@ impl Reader<'_> {
             groups = rest;
             for (name, answer) in answered.iter().zip(answers) {
                 match answer {
-                    Ok(offsets) if self.has_room_for(&offsets) => {
-                        read.push(Read { name: Arc::clone(name), is_share_group, offsets });
+                    Ok(committed) if self.has_room_for(&committed.offsets) => {
+                        read.push(Read { name: Arc::clone(name), is_share_group, committed });
                     }
                     Ok(_) => {
                         self.troubles.of_all(TOO_MANY);

@@ -62,7 +62,8 @@ impl SourceError {
         self.kind == Kind::Unsupported
     }
 
-    pub(super) fn is_refusal(&self) -> bool {
+    /// Whether the source answers, but does not accept the mirror or its request.
+    pub(crate) fn is_refusal(&self) -> bool {
         self.kind == Kind::Refused
     }
 }

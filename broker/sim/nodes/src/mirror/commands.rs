@@ -1,34 +1,42 @@
-//! Sends ClusterMirrors to the brokers of the copy, and checks the lag in every description.
+//! Sends ClusterMirrors to the brokers of a cluster, and checks the lag in every description.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_mirror::api::{Answer, Change, KEY, Progress, Request, Topic};
+use milena_mirror::api::{Answer, Change, Diverged, KEY, Progress, Request, Topic};
+use milena_mirror::cutover::{CutOver, Step};
 use tokio::time::sleep;
 
-use super::pair::Pair;
+use super::pair::{Pair, other};
 use crate::client::Client;
+use crate::files::PORT;
 use crate::host::{COPY, at};
-use crate::{process, produce};
+use crate::{network, process, produce};
 
 /// The name of the mirror.
 pub(super) const MIRROR: &str = "source";
+/// The pattern of all topics.
+pub(super) const ALL: &str = ".*";
 /// Between two attempts, and between two descriptions.
 pub(super) const ASK_AGAIN: Duration = Duration::from_millis(300);
 const WATCH_PAUSE: Duration = Duration::from_secs(2);
 /// After so long without an answer of the source, no lag is known.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// A client of the copy, at whatever site it is used.
+/// A client of one cluster, at whatever site it is used.
 pub(super) struct Commands {
     pair: Arc<Pair>,
+    site: i32,
     client: Client,
+    /// The diverged topics of the last description.
+    pub(super) diverged: Vec<Diverged>,
 }
 
 /// Describes the mirror now and then.
 pub(super) async fn watch_lag(pair: Arc<Pair>) {
-    let mut commands = Commands::new(&pair);
+    let mut commands = Commands::new(&pair, COPY);
     loop {
         sleep(WATCH_PAUSE).await;
         commands.describe().await;
@@ -36,13 +44,70 @@ pub(super) async fn watch_lag(pair: Arc<Pair>) {
 }
 
 impl Commands {
-    pub(super) fn new(pair: &Arc<Pair>) -> Self {
-        Self { pair: Arc::clone(pair), client: produce::client(pair.copy.world.brokers) }
+    pub(super) fn new(pair: &Arc<Pair>, site: i32) -> Self {
+        Self {
+            pair: Arc::clone(pair),
+            site,
+            client: produce::client(pair.cluster(site).world.brokers),
+            diverged: Vec::new(),
+        }
+    }
+
+    fn brokers(&self) -> RangeInclusive<i32> {
+        1..=self.pair.cluster(self.site).world.brokers
+    }
+
+    /// Creates the mirror of the other cluster, and starts all topics. It may be repeated.
+    pub(super) async fn start(&mut self) {
+        self.pair.begin("the mirror starts");
+        let source = other(self.site);
+        let servers =
+            (1..=self.pair.cluster(source).world.brokers).map(|id| format!("{}:{PORT}", network::name(source + id)));
+        let config = [
+            ("bootstrap.servers".to_owned(), servers.collect::<Vec<_>>().join(",")),
+            ("mirror.metadata.refresh.interval.ms".to_owned(), "2000".to_owned()),
+        ];
+        let create = Request::CreateClusterMirror { mirror: MIRROR.to_owned(), config: config.into() };
+        let start = Request::StartMirrorTopics {
+            mirror: MIRROR.to_owned(),
+            include: vec![ALL.to_owned()],
+            exclude: Vec::new(),
+        };
+        for request in [create, start] {
+            while !self.send(&request).await {
+                sleep(ASK_AGAIN).await;
+            }
+        }
+    }
+
+    /// One run of `--stop`. Returns true when the topics are stopped, and false when it gives up. Unless it `may_end`, it waits before
+    /// `Change::End`.
+    pub(super) async fn stop(&mut self, may_end: bool) -> bool {
+        let mut steps = CutOver::default();
+        loop {
+            sleep(ASK_AGAIN).await;
+            let topics = self.describe().await;
+            let step = steps.next(&topics, process::wall_clock_ms());
+            let is_taken = match &step {
+                Step::Refresh => self.refresh().await,
+                Step::Stop => self.change(ALL, Change::Stop).await,
+                Step::End => may_end && self.change(ALL, Change::End).await,
+                Step::Wait(_) => true,
+                Step::Done => return !topics.is_empty(),
+                Step::GiveUp(reason) => {
+                    tracing::info!("OPERATOR gives the cut-over up: {reason}");
+                    return false;
+                }
+            };
+            if is_taken {
+                steps.confirm(&step, &topics, process::wall_clock_ms());
+            }
+        }
     }
 
     /// Asks any broker once. Returns whether it confirms the request.
     pub(super) async fn send(&mut self, request: &Request) -> bool {
-        self.tell(rand::random_range(1..=self.pair.copy.world.brokers), request).await
+        self.tell(rand::random_range(self.brokers()), request).await
     }
 
     /// The same for a change of the topics that match a pattern.
@@ -62,8 +127,8 @@ impl Commands {
     /// Returns whether all unfenced brokers have copied their share.
     pub(super) async fn refresh(&mut self) -> bool {
         let request = Request::RefreshClusterMirror { mirror: MIRROR.to_owned() };
-        let Some(image) = self.pair.copy.image() else { return false };
-        for broker in 1..=self.pair.copy.world.brokers {
+        let Some(image) = self.pair.cluster(self.site).image() else { return false };
+        for broker in self.brokers() {
             if image.brokers.is_active(broker) && !self.tell(broker, &request).await {
                 return false;
             }
@@ -75,13 +140,15 @@ impl Commands {
     pub(super) async fn describe(&mut self) -> Vec<Topic> {
         let request = Request::DescribeClusterMirrors { mirror: None };
         let (mut merged, mut troubles) = (BTreeMap::<String, Topic>::new(), Vec::new());
-        for broker in 1..=self.pair.copy.world.brokers {
+        self.diverged.clear();
+        for broker in self.brokers() {
             let asked_at = process::now();
             let Some(mirror) = self.ask(broker, &request).await.ok().and_then(|mut it| it.mirrors.pop()) else {
                 continue;
             };
             let silence = asked_at.saturating_sub(*self.pair.linked_at.lock());
             troubles.extend(mirror.troubles);
+            self.diverged.extend(mirror.diverged);
 
             for topic in mirror.topics {
                 check_lag(broker, &topic, silence);
@@ -108,7 +175,7 @@ impl Commands {
 
     async fn ask(&mut self, broker: i32, request: &Request) -> Result<Answer, String> {
         let body = serde_json::to_vec(request).expect("a request can be written");
-        let answer = at(COPY, self.client.ask_own(broker, KEY, &body)).await.map_err(|error| error.to_string())?;
+        let answer = at(self.site, self.client.ask_own(broker, KEY, &body)).await.map_err(|error| error.to_string())?;
         let (code, rest) = answer.split_first_chunk().expect("an answer has an error code");
         match i16::from_be_bytes(*code) {
             0 => Ok(serde_json::from_slice(rest).expect("an answer is JSON")),

@@ -240,7 +240,7 @@ fn is_held(state: MirrorState) -> bool {
 }
 
 /// The log start and the end of a partition, if its leader has committed all records.
-fn bounds(cluster: &Cluster, topic: &str, index: i32) -> Option<(i64, i64)> {
+pub(super) fn bounds(cluster: &Cluster, topic: &str, index: i32) -> Option<(i64, i64)> {
     let leader = cluster.image()?.topics.partition(topic, index).filter(|it| it.has_leader())?.leader;
     let leader = cluster.replica(leader, topic, index)?;
     let end = leader.reader().log_end_offset();

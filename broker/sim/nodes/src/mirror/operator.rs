@@ -6,22 +6,19 @@ use std::time::Duration;
 use milena_metadata::ConfigResourceType;
 use milena_metadata::mirror::MirrorState;
 use milena_mirror::api::{Change, Request};
-use milena_mirror::cutover::{CutOver, Step};
 use rand::seq::IndexedRandom;
 use tokio::time::{sleep, timeout};
 
 use super::PRODUCERS;
-use super::commands::{ASK_AGAIN, Commands, MIRROR};
+use super::commands::{ALL, ASK_AGAIN, Commands, MIRROR};
 use super::pair::Pair;
 use super::source::{self, AGING, PLAIN};
 use crate::client::Client;
 use crate::configs::alter_resource;
-use crate::files::PORT;
-use crate::host::{SOURCE, at};
+use crate::host::{COPY, SOURCE, at};
 use crate::world::{Kind, up_to};
-use crate::{network, process, produce, transactions};
+use crate::{produce, transactions};
 
-const ALL: &str = ".*";
 /// Between two jobs, and before the first one.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// How long a topic stays paused at most, and how long an interrupted cut-over runs.
@@ -47,27 +44,10 @@ pub(super) struct Operator {
 
 impl Operator {
     pub(super) fn new(pair: &Arc<Pair>) -> Self {
-        Self { pair: Arc::clone(pair), commands: Commands::new(pair), client: produce::client(pair.copy.world.brokers) }
-    }
-
-    /// Creates the mirror, and starts all topics. It may be repeated.
-    pub(super) async fn start(&mut self) {
-        self.pair.begin("the mirror starts");
-        let servers = (1..=self.pair.source.world.brokers).map(|id| format!("{}:{PORT}", network::name(SOURCE + id)));
-        let config = [
-            ("bootstrap.servers".to_owned(), servers.collect::<Vec<_>>().join(",")),
-            ("mirror.metadata.refresh.interval.ms".to_owned(), "2000".to_owned()),
-        ];
-        let create = Request::CreateClusterMirror { mirror: MIRROR.to_owned(), config: config.into() };
-        let start = Request::StartMirrorTopics {
-            mirror: MIRROR.to_owned(),
-            include: vec![ALL.to_owned()],
-            exclude: Vec::new(),
-        };
-        for request in [create, start] {
-            while !self.commands.send(&request).await {
-                sleep(ASK_AGAIN).await;
-            }
+        Self {
+            pair: Arc::clone(pair),
+            commands: Commands::new(pair, COPY),
+            client: produce::client(pair.copy.world.brokers),
         }
     }
 
@@ -75,7 +55,7 @@ impl Operator {
     pub(super) async fn tend(&mut self) {
         let pair = Arc::clone(&self.pair);
         sleep(up_to(PAUSE_MAX)).await;
-        self.start().await;
+        self.commands.start().await;
         if pair.has(Kind::LateGaps) {
             self.until_copied(LIVE_OFFSETS).await;
             self.commands.change(transactions::TOPIC, Change::Pause).await;
@@ -146,25 +126,8 @@ impl Operator {
         self.commands.send(&Request::DeleteClusterMirror { mirror: MIRROR.to_owned() }).await;
     }
 
-    /// One run of `--stop`. It ends when the topics are stopped, or when it gives up.
     async fn run(&mut self, reach: Reach) {
-        let mut steps = CutOver::default();
-        loop {
-            sleep(ASK_AGAIN).await;
-            let topics = self.commands.describe().await;
-            let step = steps.next(&topics, process::wall_clock_ms());
-            let is_taken = match &step {
-                Step::Refresh => self.commands.refresh().await,
-                Step::Stop => self.commands.change(ALL, Change::Stop).await,
-                Step::End => reach == Reach::Stopped && self.commands.change(ALL, Change::End).await,
-                Step::Wait(_) => true,
-                Step::Done => return,
-                Step::GiveUp(reason) => return tracing::info!("OPERATOR gives the cut-over up: {reason}"),
-            };
-            if is_taken {
-                steps.confirm(&step, &topics, process::wall_clock_ms());
-            }
-        }
+        self.commands.stop(reach == Reach::Stopped).await;
     }
 
     /// Ends a run after this time. Half of them are undone, if that is still possible.

@@ -21,6 +21,11 @@ use crate::world::Kind;
 /// Without faults, a step ends within so many times the patience of the checks.
 const STEP_MAX: u32 = 4;
 
+/// The other one of the two sites.
+pub(super) fn other(site: i32) -> i32 {
+    SOURCE + COPY - site
+}
+
 /// What the clients and the checks share.
 pub(super) struct Pair {
     pub(super) source: Arc<Cluster>,
@@ -55,6 +60,10 @@ impl Pair {
         [(SOURCE, &self.source), (COPY, &self.copy)]
     }
 
+    pub(super) fn cluster(&self, site: i32) -> &Arc<Cluster> {
+        if site == SOURCE { &self.source } else { &self.copy }
+    }
+
     /// Whether the world of the source has this kind.
     pub(super) fn has(&self, kind: Kind) -> bool {
         self.source.world.has(kind)
@@ -78,9 +87,12 @@ impl Pair {
             *self.linked_at.lock() = now;
         }
 
-        let mut ledger = self.ledger.lock();
-        ledger.look(&self.source);
-        self.observer.lock().look(&self.copy, &ledger)?;
+        // The observer knows only one direction.
+        if !self.has(Kind::Standby) {
+            let mut ledger = self.ledger.lock();
+            ledger.look(&self.source);
+            self.observer.lock().look(&self.copy, &ledger)?;
+        }
 
         let began = self.step.lock().1;
         let calm_at = self.sites().into_iter().map(|(_, cluster)| *cluster.calm_at.lock()).fold(began, Duration::max);

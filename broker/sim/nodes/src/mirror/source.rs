@@ -56,14 +56,9 @@ pub(super) async fn prepare(pair: &Pair) {
     }
 
     if pair.has(Kind::Compaction) {
-        // Without faults, a new copy catches up within this time.
-        let lifetime_ms = pair.patience().saturating_sub(TOMBSTONE_MARGIN).as_millis().to_string();
         let mut client = Client::new(brokers, transactions::TOPIC);
         client.create_topic(transactions::PARTITIONS, &transactions::CONFIGS).await;
-        let topic = (ConfigResourceType::Topic, transactions::TOPIC);
-        while !alter_resource(&mut client, 1, topic, &["delete.retention.ms"], Some(lifetime_ms.as_str())).await {
-            sleep(LOOK_AGAIN).await;
-        }
+        shorten_tombstones(pair, &mut client).await;
         pair.observer.lock().has_short_tombstones = true;
     }
 }
@@ -75,12 +70,28 @@ pub(super) async fn age(source: Arc<Cluster>) {
         let end = write(&mut client).await;
         sleep(LOOK_AGAIN + source.world.client_pause(PAUSE_MS_MAX)).await;
         if rand::random_ratio(1, 6) {
-            let row = DeleteRecordsPartition::default().with_offset((end - rand::random_range(0..KEPT_MAX)).max(0));
-            let topic = DeleteRecordsTopic::default().with_name(client.topic_name()).with_partitions(vec![row]);
-            let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
-            let answer: Option<DeleteRecordsResponse> = client.ask_leader(0, ApiKey::DeleteRecords, 2, &request).await;
-            tracing::info!("{AGING} loses records: {:?}", answer.map(|it| it.topics));
+            delete_below(&mut client, (end - rand::random_range(0..KEPT_MAX)).max(0)).await;
         }
+    }
+}
+
+/// Sends DeleteRecords for the first partition, once.
+pub(super) async fn delete_below(client: &mut Client, offset: i64) {
+    let row = DeleteRecordsPartition::default().with_offset(offset);
+    let topic = DeleteRecordsTopic::default().with_name(client.topic_name()).with_partitions(vec![row]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
+    let answer: Option<DeleteRecordsResponse> = client.ask_leader(0, ApiKey::DeleteRecords, 2, &request).await;
+    tracing::info!("records are deleted: {:?}", answer.map(|it| it.topics));
+}
+
+/// Gives the client's topic a `delete.retention.ms` within which a new copy catches up, unless something breaks.
+pub(super) async fn shorten_tombstones(pair: &Pair, client: &mut Client) {
+    let (lifetime_ms, name) =
+        (pair.patience().saturating_sub(TOMBSTONE_MARGIN).as_millis().to_string(), client.topic_name());
+    while !alter_resource(client, 1, (ConfigResourceType::Topic, &name), &["delete.retention.ms"], Some(&lifetime_ms))
+        .await
+    {
+        sleep(LOOK_AGAIN).await;
     }
 }
 

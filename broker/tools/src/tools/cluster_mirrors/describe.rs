@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use milena_client::{
     Error,
-    mirrors::{Group, Mirror, Partition, Progress, State, Topic},
+    mirrors::{Comparison, Group, Mirror, Partition, Progress, State, Topic, Unseen},
 };
 
 use super::session::{Session, counted, refusal, section};
@@ -74,10 +74,11 @@ fn lines(mirror: &Mirror) -> Vec<String> {
         Some(format!("{}-{}: {}", topic.name, partition.index, counted(late as usize, "offset")))
     });
     let mut groups: Vec<&Group> = mirror.groups.iter().collect();
-    groups.sort_by_key(|group| Reverse((group.partitions_behind, group.partitions_ahead)));
+    groups.sort_by_key(|group| Reverse((group.is_unseen, group.partitions_behind, group.partitions_ahead, group.partitions_not_copied)));
     for part in [
         table(&mirror.topics),
         problems(mirror),
+        not_seen(mirror),
         section("Late writes at the source, which are not here:", late),
         section("Groups:", groups.into_iter().map(group)),
         section("Users without a SCRAM credential here:", mirror.missing_users.iter().cloned()),
@@ -188,16 +189,24 @@ pub(super) fn problems(mirror: &Mirror) -> Vec<String> {
     [section("Failed topics:", failed), section("Troubles:", troubles)].concat()
 }
 
+/// What the mirror has not seen. A reason appears once for each subject, with the first thing that it concerns.
+pub(super) fn not_seen(mirror: &Mirror) -> Vec<String> {
+    let (unseen, mut alike) = (mirror.unseen(), BTreeMap::new());
+    for it in &unseen {
+        alike.entry((it.subject, it.name.is_some(), &it.reason)).or_insert((it, 0_usize)).1 += 1;
+    }
+    let line = |(first, count): (&Unseen, usize)| match count {
+        1 => first.to_string(),
+        _ => format!("{first} (and {} more)", count - 1),
+    };
+    section("Not seen, so they may differ:", alike.into_values().map(line))
+}
+
 pub(super) fn group(group: &Group) -> String {
     let kind = if group.is_share_group { " (share group)" } else { "" };
-    let state = match (group.has_members, group.partitions_behind) {
-        (true, _) => "has members here, so its offsets are not copied".to_owned(),
-        (false, 0) if group.partitions_ahead > 0 => format!(
-            "is ahead of the source in {}: it has read here, or was reset at the source",
-            counted(group.partitions_ahead, "partition")
-        ),
-        (false, 0) => format!("has the source's offsets of {} s ago", seconds(group.age_ms)),
-        (false, behind) => format!("is behind the source in {}", counted(behind, "partition")),
+    let state = match group.offsets() {
+        Comparison::Equal => format!("has the source's offsets of {} s ago", seconds(group.age_ms)),
+        Comparison::Different(text) | Comparison::NotSeen(text) => text,
     };
     format!("{}{kind} {state}", group.name)
 }
@@ -251,6 +260,6 @@ mod tests {
         let progress = (0..10_000).map(|lag| Some(Progress { trouble: Some("No route.".to_owned()), ..behind(lag) }));
         let lines = lines(&mirror(progress.collect()));
         assert!(lines.len() < 120 && lines[5].starts_with("t     9999 "), "{lines:#?}");
-        assert_eq!(lines.last().unwrap(), "  t-0 and 9999 more: No route.");
+        assert!(lines.iter().any(|line| line == "  t-0 and 9999 more: No route."), "{lines:#?}");
     }
 }

@@ -83,6 +83,7 @@ impl Session<'_> {
         let mut mirrors = self.whole_mirrors().await?;
         for mirror in &mut mirrors {
             mirror.topics.retain(|topic| self.topics.matches(&topic.name));
+            mirror.diverged.retain(|diverged| self.topics.matches(&diverged.topic));
             mirror.troubles.retain(|trouble| trouble.topic.as_deref().is_none_or(|topic| self.topics.matches(topic)));
         }
         Ok(mirrors)

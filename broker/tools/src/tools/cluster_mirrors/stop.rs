@@ -1,16 +1,16 @@
 //! `--stop`: takes the steps that `milena_mirror::cutover` decides. With `--force` it needs no source.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
 
 use milena_client::{
     Error,
-    mirrors::{Change, State, Topic, Transaction},
+    mirrors::{Change, Comparison, Mirror, State, Topic, Transaction},
 };
 use milena_mirror::cutover::{CutOver, Step, ending};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    describe::{is_copied, problems, rows, seconds, servers},
+    describe::{group, is_copied, not_seen, problems, rows, seconds, servers},
     session::{Session, counted, may_pass, refusal, section},
 };
 
@@ -91,7 +91,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
 
     let (mut cut_over, mut waiting, began) = (CutOver::default(), Waiting::default(), Instant::now());
     let now_ms = || began.elapsed().as_millis() as i64;
-    let count = loop {
+    let topics = loop {
         let topics = waiting.topics(session).await?;
         let step = cut_over.next(&topics, now_ms());
         let is_taken = match &step {
@@ -102,12 +102,14 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
                 waiting.pause(session, with_way_out(lines.clone(), &topics), POLL).await;
                 true
             }
-            Step::Done => break topics.len(),
+            Step::Done => break topics,
             Step::GiveUp(reason) => return Err(given_up(reason, &topics)),
         };
         if is_taken {
             if step == Step::Stop {
                 // The refresh may have found new topics, and the fence must cover them.
+                let doubts = session.mirror().await.map(|mirror| doubts(&mirror));
+                session.say(doubts.unwrap_or_default());
                 session.say(warnings(servers(&mirror), &topics));
                 session.say([
                     "The topics are STOPPING. Restart their producers with this cluster's address now.".to_owned()
@@ -124,7 +126,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
             ));
         }
     };
-    session.say([format!("Stopped {}. Producers can write here now.", counted(count, "topic"))]);
+    session.say(stopped(&counted(topics.len(), "topic"), &topics));
 
     let give_up = Instant::now() + LAST_REFRESH_TIMEOUT;
     while !waiting.refresh(session, &[]).await? {
@@ -134,9 +136,33 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
             ));
         }
     }
-    session
-        .say(["Copied the last group offsets. --describe shows late writes at the source until --delete.".to_owned()]);
+    let outcome = session.mirror().await;
+    let doubts = outcome.map_or_else(|error| vec![format!("The groups cannot be described: {error}")], |it| doubts(&it));
+    let groups = if doubts.is_empty() { "Copied the last group offsets." } else { "Copied the last group offsets, except as listed." };
+    session.say(doubts);
+    session.say([format!("{groups} --describe shows late writes at the source until --delete.")]);
     Ok(())
+}
+
+/// The groups that do not have the source's offsets although they have not moved, and what else was not seen beside records.
+fn doubts(mirror: &Mirror) -> Vec<String> {
+    let differing = mirror.groups.iter().filter(|it| matches!(it.offsets(), Comparison::Different(_)));
+    let differing = differing.filter(|it| !it.has_members || it.partitions_not_copied > 0);
+    let mut without_records = mirror.clone();
+    without_records.topics.iter_mut().for_each(|topic| topic.partitions.clear());
+    let title = "Groups that may skip or repeat records here:";
+    [section(title, differing.map(group)), not_seen(&without_records)].concat()
+}
+
+/// The last words about the topics. An ACL here may still refuse their producers.
+fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
+    let fences: BTreeSet<&str> = topics.iter().flat_map(|topic| &topic.fences).map(String::as_str).collect();
+    if fences.is_empty() {
+        return vec![format!("Stopped {how}. Producers can write here now.")];
+    }
+    let title = format!("Stopped {how}, but this cluster denies Write to User:*. If that is an old fence, remove it here:");
+    let command = |resource| format!("kafka-acls.sh --bootstrap-server HERE --remove --deny-principal 'User:*' --operation Write {resource}");
+    section(&title, fences.into_iter().map(command))
 }
 
 /// Adds a line if a partition gets no answer of the source. A new partition has not asked yet.
@@ -179,6 +205,12 @@ fn warnings(source: &str, topics: &[Topic]) -> Vec<String> {
     if open.len() > FENCED_TOPICS_MAX {
         lines.push(format!("  Add the other {} topics, or use --topic '*' for all.", open.len() - FENCED_TOPICS_MAX));
     }
+    if let Some(topic) = open.iter().find(|topic| topic.has_schemas) {
+        lines.push(format!(
+            "{} has the schemas. No registry may write to it at the source any more, or one id gets two schemas.",
+            topic.name
+        ));
+    }
     lines.extend(
         [
             "With allow.everyone.if.no.acl.found, a topic's first ACL also locks out its readers and this mirror. Allow them first.",
@@ -197,6 +229,7 @@ pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
     }
     session.say(warnings(servers(&mirror), &mirror.topics));
     session.say(section("The last known lag:", last_lag(&mirror.topics)));
+    session.say(risks(&mirror));
     while !waiting.change(session, Change::Force).await? {}
 
     let mut aborted = Aborted::default();
@@ -212,8 +245,23 @@ pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
     };
     session.say(aborted.lines(&mirror.topics));
     let count = topics.len().saturating_sub(mirror.topics.iter().filter(|it| it.state == State::Stopped).count());
-    session.say([format!("Stopped {} by force. Producers can write here now.", counted(count, "topic"))]);
+    session.say(stopped(&format!("{} by force", counted(count, "topic")), &topics));
     Ok(())
+}
+
+/// What a forced cut-over opens without knowing the source.
+fn risks(mirror: &Mirror) -> Vec<String> {
+    let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed);
+    let failed = failed.map(|topic| format!("{}: {}", topic.name, topic.reason.as_deref().unwrap_or("the reason is unknown")));
+    let mut lines = section("These topics are FAILED, and open with records that may differ from the source's:", failed);
+    lines.extend(doubts(mirror));
+    if let Some(topic) = mirror.topics.iter().find(|topic| topic.has_schemas && topic.state != State::Stopped) {
+        lines.push(format!(
+            "{} may lack the last schemas of copied records. Milena's registry skips ids for them; another one gives them out again.",
+            topic.name
+        ));
+    }
+    lines
 }
 
 /// A line for the partitions without lag, and one for each other.

@@ -26,6 +26,7 @@ use super::{
     describe,
     session::{Session, counted, may_pass, printable, refusal, section},
 };
+pub(super) use metadata::offsets as group_offsets;
 use metadata::{Comparison, Findings};
 use partition::{Job, Sides};
 use reader::Side;
@@ -125,8 +126,8 @@ fn select<'a>(
         }
         let id = topic.source_topic_id.as_deref().and_then(kafka_uuid::decode).filter(|id| !id.is_nil());
         match at_source.get(&topic.name) {
-            None => add(Finding::Unknown("the source lacks it, or hides it from this user".to_owned())),
-            Some(Err(error)) => add(Finding::Unknown(format!("the source does not describe it: {error}"))),
+            None => add(Finding::NotSeen("the source lacks it, or hides it from this user".to_owned())),
+            Some(Err(error)) => add(Finding::NotSeen(format!("the source does not describe it: {error}"))),
             Some(Ok(found)) if id.is_some_and(|id| id != found.id) => {
                 add(Finding::Different("the source has deleted it and created it again".to_owned()));
             }
@@ -147,7 +148,7 @@ fn select<'a>(
     if topics.is_empty() && findings.is_empty() { Err(session.no_topics()) } else { Ok(topics) }
 }
 
-/// Notes on the `selected` topics of the source that the mirror lacks, and on groups that are ahead.
+/// Notes on the `selected` topics of the source that the mirror lacks, and on groups that are ahead or read these topics.
 fn not_compared<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) -> Findings {
     let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
     let lacking: Vec<&str> = selected.filter(|name| !name.starts_with("__") && !mirrored.contains(name)).collect();
@@ -159,7 +160,7 @@ fn not_compared<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) ->
         notes.push((format!("{} of the source", counted(lacking.len(), "topic")), Finding::Note(text)));
     }
 
-    let ahead = mirror.groups.iter().filter(|group| !group.has_members && group.partitions_ahead > 0);
+    let ahead = mirror.groups.iter().filter(|it| (!it.has_members && it.partitions_ahead > 0) || it.partitions_not_copied > 0);
     notes.extend(ahead.map(|group| ("groups".to_owned(), Finding::Note(describe::group(group)))));
     notes
 }
@@ -202,7 +203,7 @@ async fn plan(
             (Err(error), _) => format!("the source does not name its offsets: {error}"),
             (_, Err(error)) => format!("this cluster does not name its offsets: {error}"),
         };
-        comparison.findings.push((job.partition.to_string(), Finding::Unknown(text)));
+        comparison.findings.push((job.partition.to_string(), Finding::NotSeen(text)));
     }
     Ok(planned)
 }
@@ -264,7 +265,7 @@ async fn compare(session: &mut Session<'_>, source: &Client, jobs: &[Job], findi
             let outcome = Box::pin(sides.compare(job, &mut found)).await;
             match &outcome {
                 Ok(count) => offsets.set(offsets.get().saturating_add(*count)),
-                Err(error) => found.push(Finding::Unknown(error.message.clone())),
+                Err(error) => found.push(Finding::NotSeen(error.message.clone())),
             }
             all.borrow_mut().extend(found.into_iter().map(|finding| (job.partition.to_string(), finding)));
             shell.borrow_mut().progress(next.get() as u64, jobs.len() as u64, "partitions");
@@ -280,7 +281,7 @@ async fn compare(session: &mut Session<'_>, source: &Client, jobs: &[Job], findi
 
     if next.get() < jobs.len() {
         let subject = counted(jobs.len() - next.get(), "more partition");
-        all.borrow_mut().push((subject, Finding::Unknown("a cluster does not answer".to_owned())));
+        all.borrow_mut().push((subject, Finding::NotSeen("a cluster does not answer".to_owned())));
     }
     offsets.get()
 }
@@ -288,11 +289,12 @@ async fn compare(session: &mut Session<'_>, source: &Client, jobs: &[Job], findi
 /// The lines to print, and the failure unless everything is compared and equal.
 fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
     findings.sort();
-    let (mut differences, mut unknown, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut differences, mut unknown, mut hidden, mut notes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (subject, finding) in findings {
         match finding {
             Finding::Different(text) => differences.push(format!("DIFFERENT {subject}: {text}")),
-            Finding::Unknown(text) => unknown.push(format!("NOT COMPARED {subject}: {text}")),
+            Finding::NotSeen(text) => unknown.push(format!("NOT COMPARED {subject}: {text}")),
+            Finding::Hidden(text) => hidden.push(format!("NOT SEEN {subject}: {text}")),
             Finding::Note(text) => notes.push(format!("{subject}: {text}")),
         }
     }
@@ -301,8 +303,9 @@ fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
         (0, _) => Err(refusal("Not everything could be compared.")),
         (count, _) => Err(refusal(format!("Found {}.", counted(count, "difference")))),
     };
-    let equal = verdict.iter().map(|()| "The copy equals the source.".to_owned()).collect();
-    ([section("Notes:", notes), differences, unknown, equal].concat(), verdict)
+    let equal = if hidden.is_empty() { "The copy equals the source." } else { "What the source shows is equal in the copy." };
+    let equal = verdict.iter().map(|()| equal.to_owned()).collect();
+    ([section("Notes:", notes), differences, unknown, hidden, equal].concat(), verdict)
 }
 
 #[cfg(test)]
@@ -313,7 +316,7 @@ mod tests {
     fn only_notes_are_a_success() {
         let is_success = |finding| report(vec![("t-0".to_owned(), finding)]).1.is_ok();
         assert!(is_success(Finding::Note(String::new())));
-        assert!(!is_success(Finding::Unknown(String::new())) && !is_success(Finding::Different(String::new())));
+        assert!(!is_success(Finding::NotSeen(String::new())) && !is_success(Finding::Different(String::new())));
     }
 
     #[test]

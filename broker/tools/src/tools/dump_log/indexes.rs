@@ -2,7 +2,8 @@
 
 use milena_storage::{AbortedTransaction, offset_index, snapshot, time_index, transaction_index};
 
-use super::{Dump, Finding, optional_long, read, segment::Segment};
+use super::{Dump, Finding, optional_long, read};
+use crate::segment::Segment;
 use crate::shell::End;
 
 impl Dump<'_> {

@@ -1,61 +1,16 @@
-//! Files of record batches: segments, and the snapshots of Kafka's metadata log.
+//! Prints files of record batches: segments, and the snapshots of Kafka's metadata log.
 
-use std::{
-    fs::File,
-    io::Write,
-    os::unix::fs::FileExt,
-    path::{Path, PathBuf},
-};
+use std::io::Write;
 
 use milena_client::records::{Batch, Record};
-use milena_protocol::{
-    BatchError,
-    record_batch::{HEADER_BYTES_UP_TO_MAGIC, increment_sequence, size_at_start},
-};
+use milena_protocol::record_batch::increment_sequence;
 
 use super::{
     Dump, Finding,
     decoder::{Decoder, control},
-    optional_long, unreadable,
+    optional_long,
 };
-use crate::shell::End;
-
-/// A file of which one batch at a time is in memory.
-pub(super) struct Segment {
-    path: PathBuf,
-    file: File,
-    length: u64,
-    buffer: Vec<u8>,
-}
-
-impl Segment {
-    pub(super) fn open(path: &Path) -> Result<Self, End> {
-        let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
-        let (length, file) = opened.map_err(|error| unreadable(path, &error))?;
-        Ok(Self { path: path.to_owned(), file, length, buffer: Vec::new() })
-    }
-
-    /// The batch at this position; `None` if the file ends before it does.
-    pub(super) fn batch_at(&mut self, position: u64) -> Result<Option<Batch<'_>>, End> {
-        if !self.fill(position, HEADER_BYTES_UP_TO_MAGIC)? {
-            return Ok(None);
-        }
-        let size = match size_at_start(&self.buffer) {
-            Ok(size) | Err(BatchError::OldMagic { size_in_bytes: size, .. }) => size,
-            Err(error) => return Err(End::failed(format!("{} at position {position}: {error}", self.path.display()))),
-        };
-        Ok(if self.fill(position, size)? { Batch::parse(&self.buffer)? } else { None })
-    }
-
-    fn fill(&mut self, position: u64, size: usize) -> Result<bool, End> {
-        if position + size as u64 > self.length {
-            return Ok(false);
-        }
-        self.buffer.resize(size, 0);
-        self.file.read_exact_at(&mut self.buffer, position).map_err(|error| unreadable(&self.path, &error))?;
-        Ok(true)
-    }
-}
+use crate::{segment::Segment, shell::End};
 
 impl Dump<'_> {
     pub(super) fn segment(&mut self, decoder: Option<&Decoder>) -> Result<(), End> {

@@ -48,6 +48,15 @@ pub(super) fn copy(context: &Context<'_>, draft: &mut Draft, mirror: &Arc<str>, 
     }
 }
 
+/// Treats ACLs of the operator as copies, so that they go when the source lacks them.
+pub(super) fn adopt(draft: &mut Draft, mirror: &Arc<str>, acls: &[Acl]) {
+    for acl in acls {
+        if let Some(id) = draft.image.acls.id_of(acl).filter(|id| draft.image.mirrors.copiers(*id).is_empty()) {
+            draft.push(copied_by(id, vec![Arc::clone(mirror)]));
+        }
+    }
+}
+
 /// An ACL is removed with its last mirror.
 fn copied_by(id: Uuid, mirrors: Vec<Arc<str>>) -> Record {
     if mirrors.is_empty() {

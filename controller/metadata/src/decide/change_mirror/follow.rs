@@ -7,7 +7,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use rand::Rng;
 use uuid::Uuid;
 
-use super::Draft;
+use super::{Draft, acls, states};
 use crate::decide::answer::{ApiError, text};
 use crate::decide::config_change::check_topic_configs;
 use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
@@ -16,7 +16,7 @@ use crate::decide::new_partitions::placed_partitions;
 use crate::decide::topic_name::{is_internal, shown};
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
 use crate::image::{ConfigMap, TopicImage};
-use crate::mirror::{MirrorState, MirroredPartition, MirroredTopic, NEXT_BATCH, Reached, SourceTopic};
+use crate::mirror::{Join, MirrorState, MirroredPartition, MirroredTopic, NEXT_BATCH, Reached, SourceTopic};
 use crate::placement;
 use crate::record::{MirrorRecord, PartitionRecord, Record};
 
@@ -77,14 +77,17 @@ fn one(
                 return Ok(());
             }
         }
-        (None, Some((topic_id, offsets))) => {
-            join(context, draft, mirror, source, &topic, (*topic_id, offsets.as_slice()))?;
+        (None, Some(wanted)) => {
+            join(context, draft, mirror, source, &topic, wanted)?;
+            if wanted.divergence.is_some() {
+                return Ok(());
+            }
         }
         (None, None) if present.as_ref().is_some_and(|stopped| stopped.mirror.as_ref() == Some(mirror)) => {
             return Ok(());
         }
         (None, None) => {
-            return Err("A topic with this name exists here. Delete it, or exclude it from the mirror.".to_owned());
+            return Err("A topic with this name exists here. Exclude it from the mirror.".to_owned());
         }
     }
 
@@ -160,17 +163,21 @@ fn join(
     mirror: &Arc<str>,
     source: &SourceTopic,
     topic: &TopicImage,
-    (topic_id, offsets): (Uuid, &[i64]),
+    Join { topic_id, offsets, stopped_at_ms, acls, divergence }: &Join,
 ) -> Result<(), String> {
-    if topic.id != topic_id {
+    if topic.id != *topic_id {
         return Err("The source has copied another topic with this name.".to_owned());
     }
-    if offsets.len() != topic.partitions.len() || source.partitions < topic.partition_count() {
+    if offsets.len() != topic.partitions.len() || (divergence.is_none() && source.partitions < topic.partition_count())
+    {
         let (here, copied) = (topic.partitions.len(), offsets.len().min(source.partitions as usize));
         return Err(format!("The topic has {here} partition(s) here, and the source has copied {copied}."));
     }
-    for (partition_id, offset) in (0..).zip(offsets) {
-        let known_end = draft.image.mirrors.partition(topic_id, partition_id).stop_offset.unwrap_or(0);
+    if divergence.is_some() {
+        states::check_recoverable(context).map_err(reason)?;
+    }
+    for (partition_id, offset) in (0..).zip(offsets).filter(|_| divergence.is_none()) {
+        let known_end = draft.image.mirrors.partition(topic.id, partition_id).stop_offset.unwrap_or(0);
         if *offset < known_end {
             return Err(format!(
                 "The source has copied partition {partition_id} up to offset {offset}, and it has reached {known_end} here."
@@ -178,12 +185,22 @@ fn join(
         }
     }
 
-    mark(draft, mirror, source, topic_id);
-    for (partition_id, offset) in (0..).zip(offsets) {
-        let reached = Some(Reached { offset: *offset, at_ms: context.now });
-        let partition = MirroredPartition { stop_offset: None, stop_epoch: None, joins_at: Some(*offset), reached };
-        draft.push(Record::Mirror(MirrorRecord::Partition { topic_id, partition_id, partition }));
+    mark(draft, mirror, source, topic.id);
+    for (partition_id, &offset) in (0..).zip(offsets) {
+        let partition = MirroredPartition {
+            joins_at: Some(offset),
+            joined_at: Some(offset),
+            // The source has been compacting its own records since its stop.
+            reached: Some(Reached { offset, at_ms: context.now.min(*stopped_at_ms) }),
+            own_from: divergence.as_ref().map(|(_, all)| all.get(partition_id as usize).copied().unwrap_or(0)),
+            ..MirroredPartition::default()
+        };
+        draft.push(Record::Mirror(MirrorRecord::Partition { topic_id: topic.id, partition_id, partition }));
         draft.raise_leader_epoch(topic, partition_id);
+    }
+    acls::adopt(draft, mirror, acls);
+    if let Some((reason, _)) = divergence {
+        states::fail(draft, mirror, &[(topic.id, Arc::clone(reason))]);
     }
     Ok(())
 }

@@ -16,14 +16,14 @@ use crate::decide::broker_heartbeat::current_registration;
 use crate::decide::delete_topics::is_disabled;
 use crate::image::{MetadataImage, TopicImage};
 use crate::mirror::MirrorState::{self, Ending, Failed, Forced, Mirroring, Paused, Stopped, Stopping};
-use crate::mirror::{Finding, MirroredPartition, MirroredTopic, PartitionReport};
+use crate::mirror::{Finding, MirroredPartition, MirroredTopic, Parting, PartitionReport};
 use crate::record::{MirrorRecord, Record, RemoveTopicRecord};
 
 /// Maximum size of the reason for a failure. The reasons of 10,000 topics must fit into one entry.
 const REASON_BYTES_MAX: usize = 2048;
 
 pub(super) fn set(draft: &mut Draft, mirror: &str, topic_ids: &[Uuid], wanted: MirrorState) -> Result<(), ApiError> {
-    let mut changes = Vec::new();
+    let (mut changes, mut failed) = (Vec::new(), Vec::new());
     for topic_id in topic_ids {
         let Some((topic, mirrored)) = find(&draft.image, mirror, *topic_id) else {
             let message = format!("One of the topics does not belong to the mirror '{mirror}' any more. Try again.");
@@ -37,8 +37,21 @@ pub(super) fn set(draft: &mut Draft, mirror: &str, topic_ids: &[Uuid], wanted: M
         if state != mirrored.state {
             changes.push((state, *topic_id));
         }
+        if (mirrored.state, state) == (Failed, Forced) {
+            failed.push(topic);
+        }
     }
 
+    // Nobody knows where a failed copy has left the source's history.
+    for topic in failed {
+        for &partition_id in topic.partitions.keys() {
+            let present = draft.image.mirrors.partition(topic.id, partition_id);
+            if present.stop_offset.is_none() && present.own_from.is_none() {
+                let partition = MirroredPartition { own_from: Some(0), ..present };
+                draft.push(Record::Mirror(MirrorRecord::Partition { topic_id: topic.id, partition_id, partition }));
+            }
+        }
+    }
     for state in [Mirroring, Paused, Stopping, Ending, Forced] {
         let topic_ids: Vec<_> = changes.iter().filter(|(new, _)| *new == state).map(|(_, id)| *id).collect();
         if !topic_ids.is_empty() {
@@ -54,6 +67,7 @@ fn next(present: MirrorState, wanted: MirrorState) -> Result<MirrorState, &'stat
         (_, Stopped | Failed) => Err("stops or fails only by the reports of its leaders."),
         (Ending | Forced | Stopped, Mirroring | Paused) => Err("has been cut over, and that cannot be undone."),
         (Failed, Paused | Stopping | Ending) => Err("has failed. Use --resume, --recover, or --stop with --force."),
+        (Paused, Stopping) => Err("is paused. Use --resume, or --stop with --force."),
         (Stopping, Paused) => Err("is stopping. Use --resume before you pause it."),
         (Mirroring | Paused, Ending) => Err("is not stopping any more. Run --stop again."),
         (Ending | Forced, Stopping | Ending) | (Stopped, _) => Ok(present),
@@ -82,16 +96,21 @@ pub(super) fn fail(draft: &mut Draft, mirror: &str, failures: &[(Uuid, Arc<str>)
     }
 }
 
+pub(super) fn check_recoverable(context: &Context<'_>) -> Result<(), ApiError> {
+    if is_disabled(context) {
+        let message = "A recovery deletes the copy of a topic, and delete.topic.enable is false.";
+        return Err(ApiError::new(ResponseError::TopicDeletionDisabled, message));
+    }
+    Ok(())
+}
+
 pub(super) fn recover(
     context: &Context<'_>,
     draft: &mut Draft,
     mirror: &str,
     topic_ids: &[Uuid],
 ) -> Result<(), ApiError> {
-    if is_disabled(context) {
-        let message = "A recovery deletes the copy of a topic, and delete.topic.enable is false.";
-        return Err(ApiError::new(ResponseError::TopicDeletionDisabled, message));
-    }
+    check_recoverable(context)?;
     for topic_id in topic_ids {
         let Some(name) = draft.image.topics.by_id(*topic_id).map(|topic| &topic.name) else { continue };
         if find(&draft.image, mirror, *topic_id).is_none_or(|(_, mirrored)| mirrored.state != Failed) {
@@ -145,17 +164,32 @@ fn with_finding(
     leader_epoch: i32,
 ) -> MirroredPartition {
     match finding {
-        Finding::Joined => MirroredPartition { joins_at: None, ..present },
-        Finding::Reached(new)
+        Finding::Joined => MirroredPartition { joins_at: None, own_from: None, ..present },
+        Finding::Reached(new, tombstones_ms)
             if present.reached.is_none_or(|old| (old.offset, old.at_ms) < (new.offset, new.at_ms)) =>
         {
-            MirroredPartition { reached: Some(new), ..present }
+            MirroredPartition { reached: Some(new), tombstones_ms, ..present }
         }
-        Finding::Ended(offset) if offset >= 0 && matches!(state, Ending | Forced) => {
-            MirroredPartition { stop_offset: Some(offset), stop_epoch: Some(leader_epoch), joins_at: None, ..present }
+        Finding::Reached(_, seen) => {
+            MirroredPartition { tombstones_ms: present.tombstones_ms.into_iter().chain(seen).min(), ..present }
         }
-        Finding::Reached(_) | Finding::Ended(_) => present,
+        Finding::Ended(offset, parting) if offset >= 0 && matches!(state, Ending | Forced) => MirroredPartition {
+            stop_offset: Some(offset),
+            stop_epoch: Some(leader_epoch),
+            parting: parting.map(|parting| without_own_records(parting, present)),
+            joins_at: None,
+            own_from: None,
+            ..present
+        },
+        Finding::Ended(..) => present,
     }
+}
+
+/// The leader takes its whole log for a copy. That is wrong if the topic has failed, or has never joined.
+fn without_own_records(parting: Parting, partition: MirroredPartition) -> Parting {
+    let copied_end = parting.copied_end.min(partition.own_from.or(partition.joins_at).unwrap_or(i64::MAX));
+    let shared_end = parting.shared_end.min(copied_end).min(partition.joins_at.unwrap_or(i64::MAX));
+    Parting { shared_end, copied_end, ..parting }
 }
 
 /// Whether all partitions of the topic do.

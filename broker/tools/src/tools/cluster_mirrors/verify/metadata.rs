@@ -6,7 +6,7 @@ use std::{
 };
 
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+    DescribeConfigsRequest, MetadataRequest, metadata_request::MetadataRequestTopic, describe_configs_request::DescribeConfigsResource,
     describe_configs_response::DescribeConfigsResourceResult,
 };
 use milena_client::{
@@ -14,16 +14,18 @@ use milena_client::{
     error::code,
     groups,
     mirrors::{Mirror, State, Topic},
-    share_groups, text,
+    share_groups, text, topic_name,
 };
 use milena_metadata::{
     acl::{self, Acl},
-    decide::is_internal,
+    decide::{OFFSETS_TOPIC, is_internal},
 };
 use milena_mirror::{
     acls::{self, Here},
     configs,
+    offsets::requests::Coordinators,
     settings::Settings,
+    way_back::follows_back,
     verify::{
         Finding,
         metadata::{compare_acls, compare_configs, is_compacted, offset_difference},
@@ -97,8 +99,8 @@ impl<'a> Comparison<'a> {
                         &self.settings,
                         topic.state,
                     ),
-                    (Err(error), _) => vec![Finding::Unknown(format!("its configs at the source: {error}"))],
-                    (_, Err(error)) => vec![Finding::Unknown(format!("its configs here: {error}"))],
+                    (Err(error), _) => vec![Finding::NotSeen(format!("its configs at the source: {error}"))],
+                    (_, Err(error)) => vec![Finding::NotSeen(format!("its configs here: {error}"))],
                 };
                 self.add(&topic.name, findings);
             }
@@ -108,7 +110,7 @@ impl<'a> Comparison<'a> {
 
     pub(super) async fn acls(&mut self, selected: &Patterns) {
         let findings = self.acl_findings(selected).await;
-        self.add("ACLs", findings.unwrap_or_else(|error| vec![Finding::Unknown(error.message)]));
+        self.add("ACLs", findings.unwrap_or_else(|error| vec![Finding::NotSeen(error.message)]));
     }
 
     async fn acl_findings(&mut self, selected: &Patterns) -> Result<Vec<Finding>, Error> {
@@ -138,23 +140,33 @@ impl<'a> Comparison<'a> {
         let id = Box::pin(self.copy.cluster()).await.ok().and_then(|cluster| cluster.id.clone());
         let mut mirrors = Box::pin(self.source.mirrors(None)).await.unwrap_or_default();
         mirrors.retain(|mirror| id.as_ref() == Some(&mirror.source_cluster_id));
-        mirrors.into_iter().flat_map(|mirror| mirror.topics).map(|topic| topic.name).collect()
+        let copies: BTreeMap<_, _> = mirrors.iter().flat_map(|mirror| &mirror.topics).map(|it| (&it.name, it)).collect();
+        let is_followed = |topic: &&Topic| {
+            let both = copies.get(&topic.name).zip(topic.partitions.first());
+            both.is_some_and(|(copy, ours)| {
+                ours.stop_offset.is_some_and(|stop| follows_back(copy, 0, stop, ours.parting.map(|it| it.at_ms)))
+            })
+        };
+        self.mirror.topics.iter().filter(is_followed).map(|topic| topic.name.clone()).collect()
     }
 
     /// The source's groups that the mirror copies.
     pub(super) async fn source_groups(&mut self) -> Vec<Group> {
+        let coordinators = Box::pin(self.check_coordinators()).await;
+        self.add("groups", coordinators);
         let listed = self.source.operation("listGroups", async |client| groups::list(client, &[], &[]).await);
         let listed = Box::pin(listed).await.unwrap_or_else(|error| {
-            self.add("groups", [Finding::Unknown(format!("at the source: {error}"))]);
+            self.add("groups", [Finding::NotSeen(format!("at the source: {error}"))]);
             Vec::new()
         });
 
+        // A group that the mirror knows may be in no list now.
+        let kind = |is_share_group| if is_share_group { GroupKind::Share } else { GroupKind::Consumer };
+        let mut all: BTreeMap<_, _> = self.mirror.groups.iter().map(|it| (it.name.clone(), kind(it.is_share_group))).collect();
+        all.extend(listed.iter().map(|group| (group.group_id.to_string(), GroupKind::of(group))));
+        all.retain(|name, _| self.settings.copies_group(name));
         let mut groups = Vec::new();
-        for group in listed {
-            let (name, kind) = (group.group_id.to_string(), GroupKind::of(&group));
-            if !self.settings.copies_group(&name) {
-                continue;
-            }
+        for (name, kind) in all {
             match offsets(self.source, &name, kind).await {
                 Ok(offsets) => groups.push(Group { name, kind, offsets }),
                 Err(error) if self.gives_up(&name, "at the source", &error) => break,
@@ -162,6 +174,21 @@ impl<'a> Comparison<'a> {
             }
         }
         groups
+    }
+
+    /// No broker lists the groups of a partition of `__consumer_offsets` that has no leader.
+    async fn check_coordinators(&mut self) -> Option<Finding> {
+        let named = MetadataRequestTopic::default().with_name(Some(topic_name(OFFSETS_TOPIC)));
+        let request = MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(false);
+        let answer = self.source.operation("metadata", async |client| client.ask(To::Any, |_| request.clone()).await);
+        match Box::pin(answer).await.as_ref().map(Coordinators::of) {
+            Ok(Coordinators::All(_)) => None,
+            Ok(Coordinators::Hidden) => Some(Finding::Hidden(Coordinators::HIDDEN.to_owned())),
+            Ok(Coordinators::Lacking(index)) => {
+                Some(Finding::NotSeen(format!("{OFFSETS_TOPIC}-{index} has no leader at the source")))
+            }
+            Err(error) => Some(Finding::NotSeen(format!("at the source: {error}"))),
+        }
     }
 
     /// Waits a little for each group to have the offsets that it had at the source. `ends` has the ends of the copy.
@@ -198,7 +225,7 @@ impl<'a> Comparison<'a> {
     /// Reports a group that cannot be read. Returns whether each further group would wait for the same timeout.
     fn gives_up(&mut self, group: &str, place: &str, error: &Error) -> bool {
         let others = if may_pass(error) { " and the groups after it" } else { "" };
-        self.add(&format!("group {group}{others}"), [Finding::Unknown(format!("{place}: {error}"))]);
+        self.add(&format!("group {group}{others}"), [Finding::NotSeen(format!("{place}: {error}"))]);
         may_pass(error)
     }
 }
@@ -212,7 +239,8 @@ fn difference(source: &Offsets, here: &Offsets, ends: &BTreeMap<&TopicPartition,
     Some(format!("it is behind in {}; its offset in {partition} is {text}", counted(behind.count() + 1, "partition")))
 }
 
-async fn offsets(client: &mut Client, name: &str, kind: GroupKind) -> Result<Offsets, Error> {
+/// A group's committed offsets, or the start offsets of a share group.
+pub(in crate::tools::cluster_mirrors) async fn offsets(client: &mut Client, name: &str, kind: GroupKind) -> Result<Offsets, Error> {
     let read = client.operation("listGroupOffsets", async |client| {
         if kind == GroupKind::Share {
             let positions = share_groups::positions(client, name).await?.into_iter();

@@ -139,7 +139,7 @@ impl Sides {
         offsets.start = end;
 
         let open = || format!("a transaction is open from offset {end} on");
-        Ok(finding.or_else(|| (stop.is_some() && end < offsets.end).then(|| Finding::Unknown(open()))))
+        Ok(finding.or_else(|| (stop.is_some() && end < offsets.end).then(|| Finding::NotSeen(open()))))
     }
 
     async fn batches(
@@ -199,7 +199,7 @@ impl Sides {
                 Difference::Revived => "the copy has a value that the source lacks or has deleted",
             };
             if stop.is_some() && is_tail_compacted && difference != Difference::Changed {
-                Finding::Unknown(format!(
+                Finding::NotSeen(format!(
                     "at offset {offset} {what}, but a tombstone from after the cut-over may have expired"
                 ))
             } else {

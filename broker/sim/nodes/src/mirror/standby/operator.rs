@@ -1,0 +1,141 @@
+//! The operator of both clusters. It recovers what the messages say, and exports the partitions that they name.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_mirror::api::{Change, Request, State, Topic};
+use milena_mirror::way_back::may_recover;
+use milena_protocol::control_record::ControlRecordType;
+use milena_protocol::record_batch::{BatchView, batches};
+use milena_protocol::records::records;
+use milena_storage::aside::{self, Aside, Fate, Sieve};
+use milena_storage::disk::{Disk, SimDisk};
+use tokio::time::sleep;
+
+use super::application::TOPICS;
+use crate::files::log_dirs;
+use crate::mirror::commands::{ALL, ASK_AGAIN, Commands, MIRROR};
+use crate::mirror::observer::bounds;
+use crate::mirror::pair::{Pair, other};
+
+pub(super) struct Operator {
+    pair: Arc<Pair>,
+    /// By site.
+    commands: BTreeMap<i32, Commands>,
+    /// The site, the topic and the index of each partition that may have had records of its own.
+    named: BTreeSet<(i32, String, i32)>,
+}
+
+impl Operator {
+    pub(super) fn new(pair: &Arc<Pair>) -> Self {
+        let commands = pair.sites().map(|(site, _)| (site, Commands::new(pair, site))).into();
+        Self { pair: Arc::clone(pair), commands, named: BTreeSet::new() }
+    }
+
+    fn at(&mut self, site: i32) -> &mut Commands {
+        self.commands.get_mut(&site).expect("there are two sites")
+    }
+
+    pub(super) async fn start(&mut self, standby: i32) {
+        self.at(standby).start().await;
+    }
+
+    /// Takes the next step of `--recover` for each topic that needs one. Returns the topics as they were.
+    pub(super) async fn mend(&mut self, standby: i32) -> Vec<Topic> {
+        sleep(ASK_AGAIN).await;
+        let topics = self.at(standby).describe().await;
+        let diverged: Vec<String> = self.at(standby).diverged.drain(..).map(|diverged| diverged.topic).collect();
+        if !diverged.is_empty() {
+            self.at(standby).send(&Request::FailDivergedTopics { mirror: MIRROR.to_owned(), topics: diverged }).await;
+        }
+        for topic in topics.iter().filter(|topic| may_recover(topic)) {
+            let is_named = |index| topic.reason.as_ref().is_some_and(|it| it.contains(&format!("partition {index}")));
+            let named = topic.partitions.iter().filter(|it| it.own_from.is_none() || is_named(it.index));
+            self.named.extend(named.map(|partition| (standby, topic.name.clone(), partition.index)));
+            self.at(standby).change(&topic.name, Change::Recover).await;
+        }
+        topics
+    }
+
+    /// Returns when the standby has all records, and the offsets of the group.
+    pub(super) async fn catch_up(&mut self, standby: i32) {
+        self.pair.begin("the standby catches up");
+        let pair = Arc::clone(&self.pair);
+        let is_equal = |topic: &Topic| {
+            let end = |site, index| bounds(pair.cluster(site), &topic.name, index).map(|(_, end)| end);
+            topic.state == State::Mirroring
+                && topic.lag_records() == Some(0)
+                && topic.partitions.iter().all(|it| end(standby, it.index) == end(other(standby), it.index))
+        };
+        while self.mend(standby).await.iter().filter(|it| is_equal(it)).count() < TOPICS.len()
+            || !self.at(standby).refresh().await
+        {}
+    }
+
+    pub(super) async fn force(&mut self, standby: i32) {
+        self.pair.begin("the forced cut-over");
+        while !self.has_stopped(standby) {
+            self.at(standby).change(ALL, Change::Force).await;
+            sleep(ASK_AGAIN).await;
+        }
+    }
+
+    pub(super) async fn stop(&mut self, standby: i32) {
+        self.pair.begin("the planned cut-over");
+        while !self.has_stopped(standby) {
+            self.at(standby).stop(true).await;
+            self.mend(standby).await;
+        }
+        while !self.at(standby).refresh().await {
+            sleep(ASK_AGAIN).await;
+        }
+    }
+
+    /// Whether every running broker knows that.
+    fn has_stopped(&self, site: i32) -> bool {
+        let mut images = self.pair.cluster(site).nodes().map(|node| node.image()).peekable();
+        images.peek().is_some()
+            && images.all(|image| {
+                let id = |name| image.topics.by_name(name).map(|topic| topic.id);
+                let takes_writes =
+                    |id, partitions| (0..partitions).all(|index| image.mirrors.refuses_writes(id, index).is_none());
+                TOPICS.iter().all(|(name, partitions)| id(name).is_some_and(|id| takes_writes(id, *partitions)))
+            })
+    }
+
+    /// The keys that `storage aside --export --open-transactions` saves from the named partitions.
+    pub(super) fn export(&self) -> BTreeSet<String> {
+        let mut keys = BTreeSet::new();
+        for (site, cluster) in self.pair.sites() {
+            for disk in cluster.machines.iter().map(|machine| machine.disk()) {
+                let lists = log_dirs(&cluster.world).iter().flat_map(|dir| aside::list(&disk, Path::new(dir)));
+                for entry in lists.flatten() {
+                    let name = entry.partition.as_ref().map(|it| (site, it.topic.to_string(), it.partition));
+                    if name.is_some_and(|name| self.named.contains(&name)) {
+                        export(&disk, &entry, &mut keys);
+                    }
+                }
+            }
+        }
+        keys
+    }
+}
+
+fn export(disk: &SimDisk, entry: &Aside, keys: &mut BTreeSet<String>) {
+    let files: Vec<_> = entry.segments.iter().map(|file| disk.read(file).unwrap_or_default()).collect();
+    let all: Vec<BatchView<'_>> = files.iter().flat_map(|bytes| batches(bytes).map_while(Result::ok)).collect();
+    let mut sieve = Sieve::new(entry.own_from.unwrap_or(0));
+    for (number, batch) in (0..).zip(&all) {
+        let first = records(batch.record_bytes(), batch.header().records_count).next().and_then(Result::ok);
+        sieve.note(number, batch.header(), first.and_then(|record| ControlRecordType::parse(record.key?)));
+    }
+    // Every batch has one record.
+    for (_, batch) in (0..)
+        .zip(&all)
+        .filter(|(number, it)| matches!(sieve.fate(*number, it.header()), Fate::Committed(_) | Fate::Open))
+    {
+        let found = records(batch.record_bytes(), batch.header().records_count).map_while(Result::ok);
+        keys.extend(found.filter_map(|record| Some(String::from_utf8_lossy(record.key?).into_owned())));
+    }
+}

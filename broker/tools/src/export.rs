@@ -1,0 +1,162 @@
+//! `milena storage aside --export`: writes records that lie aside to a file or a topic.
+
+mod sink;
+
+use std::path::PathBuf;
+
+use milena_client::records::Batch;
+use milena_protocol::{TopicPartition, control_record::ControlRecordType};
+use milena_storage::aside::{Aside, Fate, Sieve};
+
+use crate::{
+    segment::Segment,
+    shell::{End, Shell},
+};
+pub use sink::Destination;
+use sink::Sink;
+
+/// What to export.
+#[derive(Debug)]
+pub struct Export {
+    /// Entries of the list, in its order.
+    pub entries: Vec<Aside>,
+    /// Where the records go.
+    pub destination: Destination,
+    /// Replaces the offset that an entry has noted.
+    pub from_offset: Option<i64>,
+    /// Whether the records of transactions without a marker are taken.
+    pub takes_open_transactions: bool,
+}
+
+/// Files whose transactions belong together.
+struct Log {
+    partition: TopicPartition,
+    from: i64,
+    segments: Vec<PathBuf>,
+}
+
+/// How many records have met each fate.
+#[derive(Default)]
+struct Counts {
+    exported: u64,
+    aborted: u64,
+    open: u64,
+}
+
+impl Export {
+    pub(crate) async fn run(&self, shell: &mut Shell) -> Result<(), End> {
+        // Damage ends the export before it writes anything.
+        let logs = self.logs()?;
+        let sieves = logs.iter().map(Log::sieve).collect::<Result<Vec<_>, _>>()?;
+        let (mut sink, mut counts) = (Sink::open(&self.destination, shell).await?, Counts::default());
+        for (log, sieve) in logs.iter().zip(sieves) {
+            self.copy(log, &sieve, &mut sink, &mut counts).await?;
+        }
+        sink.finish().await?;
+
+        shell.say(format_args!("Exported {} record(s).", counts.exported));
+        if counts.aborted > 0 {
+            shell.say(format_args!("Left out {} record(s) of aborted transactions.", counts.aborted));
+        }
+        if counts.open > 0 {
+            shell.say(format_args!(
+                "Left out {} record(s) of transactions without a marker. Their producers may have committed them: \
+                 --open-transactions exports them too.",
+                counts.open
+            ));
+        }
+        Ok(())
+    }
+
+    /// Each directory is a log. So are all single files of a partition.
+    fn logs(&self) -> Result<Vec<Log>, End> {
+        let (mut dirs, mut files) = (Vec::<Log>::new(), Vec::<Log>::new());
+        for Aside { path, segments, partition, own_from, .. } in &self.entries {
+            let partition =
+                partition.clone().ok_or_else(|| End::failed(format!("{} names no partition", path.display())))?;
+            let log = Log { partition, from: self.from_offset.or(*own_from).unwrap_or(0), segments: segments.clone() };
+            if segments.first() != Some(path) {
+                if dirs.iter().any(|other| other.partition == log.partition) {
+                    let name = log.partition;
+                    return Err(End::failed(format!(
+                        "Two of the directories are logs of {name}. Export one at a time."
+                    )));
+                }
+                dirs.push(log);
+            } else if let Some(earlier) = files.iter_mut().find(|earlier| earlier.partition == log.partition) {
+                earlier.segments.extend(log.segments);
+            } else {
+                files.push(log);
+            }
+        }
+        dirs.extend(files);
+        Ok(dirs)
+    }
+
+    async fn copy(&self, log: &Log, sieve: &Sieve, sink: &mut Sink, counts: &mut Counts) -> Result<(), End> {
+        let mut number = 0;
+        for path in &log.segments {
+            let (mut segment, mut position) = (Segment::open(path)?, 0);
+            while let Some(batch) = segment.batch_at(position)? {
+                let header = batch.header();
+                let records = u64::try_from(header.records_count).unwrap_or(0);
+                let from = match sieve.fate(number, &header) {
+                    Fate::Committed(from) => Some(from),
+                    Fate::Open if self.takes_open_transactions => Some(0),
+                    fate => {
+                        counts.aborted += if fate == Fate::Aborted { records } else { 0 };
+                        counts.open += if fate == Fate::Open { records } else { 0 };
+                        None
+                    }
+                };
+                if let Some(from) = from {
+                    for record in batch.records(&mut Vec::new())? {
+                        let record = record?;
+                        if record.offset >= from {
+                            sink.write(&log.partition, &record).await?;
+                            counts.exported += 1;
+                        }
+                    }
+                }
+                (number, position) = (number + 1, position + header.size_in_bytes() as u64);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Reads all batches for their markers and checksums. An incomplete batch at the very end is a torn write.
+    fn sieve(&self) -> Result<Sieve, End> {
+        let (mut sieve, mut number) = (Sieve::new(self.from), 0);
+        for path in &self.segments {
+            let (mut segment, mut position) = (Segment::open(path)?, 0);
+            let damaged = |position| {
+                End::failed(format!(
+                    "{} is damaged at position {position}. Nothing is exported; --print shows it.",
+                    path.display()
+                ))
+            };
+            while let Some(batch) = segment.batch_at(position)? {
+                if !batch.crc_is_valid() {
+                    return Err(damaged(position));
+                }
+                sieve.note(number, &batch.header(), marker(&batch)?);
+                (number, position) = (number + 1, position + batch.header().size_in_bytes() as u64);
+            }
+            if position < segment.length && Some(path) != self.segments.last() {
+                return Err(damaged(position));
+            }
+        }
+        Ok(sieve)
+    }
+}
+
+fn marker(batch: &Batch<'_>) -> Result<Option<ControlRecordType>, End> {
+    if !batch.header().attributes.is_control() {
+        return Ok(None);
+    }
+    let mut scratch = Vec::new();
+    let first = batch.records(&mut scratch)?.next().transpose()?;
+    Ok(first.and_then(|record| ControlRecordType::parse(record.key?)))
+}

@@ -1,0 +1,256 @@
+//! `--recover`: sets failed and diverged topics aside, so that the mirror copies them again. It first says what goes, and asks.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
+
+use milena_client::{
+    Client, Error, GroupKind, TopicPartition, groups,
+    mirrors::{Change, Mirror, Request, State},
+    timestamp,
+};
+use milena_mirror::way_back::may_recover;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    describe::problems,
+    session::{Session, counted, refusal},
+    verify::{group_offsets, log_ranges},
+};
+
+/// The most topics in one request.
+const TOPICS_PER_REQUEST: usize = 50;
+/// How long the command waits for the brokers to hear of a change.
+const PATIENCE: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(250);
+
+/// A topic to recover.
+struct Doomed {
+    name: String,
+    reason: String,
+    partitions: usize,
+    /// Whether it is still an ordinary topic.
+    has_diverged: bool,
+}
+
+/// A partition as its leader has it.
+struct Log {
+    leader: i32,
+    offsets: Range<i64>,
+    /// The earlier records are only in the tier.
+    local_start: i64,
+}
+
+type Logs = BTreeMap<TopicPartition, Log>;
+
+pub(super) async fn run(session: &mut Session<'_>, is_confirmed: bool) -> Result<(), Error> {
+    // Only a round compares this cluster's own topics with the source.
+    let mut mirror = session.mirror().await?;
+    if !mirror.diverged.is_empty() || doomed(&mirror).is_empty() {
+        session.refresh().await?;
+        mirror = session.mirror().await?;
+    }
+    let topics = doomed(&mirror);
+    if topics.is_empty() {
+        return Err(refusal("No failed topic matches. --recover takes only failed and diverged topics."));
+    }
+
+    let logs = read_logs(&mut session.client, &topics).await;
+    let offsets = Box::pin(offsets_of_groups(&mut session.client, &topics)).await;
+    session.say(plan(&topics, &logs, mirror.sets_aside));
+    session.say(offsets.unwrap_or_else(|error| vec![format!("The group offsets cannot be listed: {error}")]));
+    if !is_confirmed {
+        session.say(["Go on? (y/n)".to_owned()]);
+        let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+        if !["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()) {
+            return Err(refusal("Nothing is deleted. --yes goes on without asking."));
+        }
+        if only_tiered(&read_logs(&mut session.client, &topics).await) != only_tiered(&logs) {
+            return Err(refusal("Other records are only in the tier by now. Nothing is deleted; run --recover again."));
+        }
+    }
+
+    Box::pin(close_diverged(session, &topics)).await?;
+    // The request names each topic, so that one that fails meanwhile stays.
+    for some in topics.chunks(TOPICS_PER_REQUEST) {
+        let names: Vec<String> = some.iter().map(|topic| regex::escape(&topic.name)).collect();
+        let (mirror, topics) = (session.name().to_owned(), vec![names.join("|")]);
+        session.ask(&Request::ChangeMirrorTopics { mirror, topics, change: Change::Recover }).await?;
+    }
+    session.say([format!("Deleted the copy of {}.", counted(topics.len(), "topic"))]);
+    if mirror.sets_aside {
+        session.say([
+            "The logs lie aside. On the brokers named above, \"milena storage aside\" lists and exports them.".to_owned()
+        ]);
+    }
+    Box::pin(check_result(session, &topics)).await
+}
+
+fn doomed(mirror: &Mirror) -> Vec<Doomed> {
+    let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed).map(|topic| Doomed {
+        name: topic.name.clone(),
+        reason: format!("failed: {}", topic.reason.as_deref().unwrap_or("the reason is unknown")),
+        partitions: topic.partitions.len(),
+        has_diverged: false,
+    });
+    let mut topics: Vec<Doomed> = failed.collect();
+    let failed: BTreeSet<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    topics.extend(mirror.diverged.iter().filter(|it| !failed.contains(&it.topic)).map(|diverged| Doomed {
+        name: diverged.topic.clone(),
+        reason: format!("diverged: {}", diverged.reason),
+        partitions: diverged.own_from.len(),
+        has_diverged: true,
+    }));
+    topics
+}
+
+fn partitions(topic: &Doomed) -> impl Iterator<Item = TopicPartition> {
+    (0..).take(topic.partitions).map(|index| TopicPartition::new(&topic.name, index))
+}
+
+/// A partition is left out unless its leader answers.
+async fn read_logs(client: &mut Client, topics: &[Doomed]) -> Logs {
+    let all: Vec<TopicPartition> = topics.iter().flat_map(partitions).collect();
+    let (leaders, _) = Box::pin(client.find_leaders(&all)).await.unwrap_or_default();
+    let mut logs = Logs::new();
+    for (leader, led) in leaders {
+        let led: Vec<TopicPartition> = led.into_iter().cloned().collect();
+        let ranges = log_ranges(client, &led).await.unwrap_or_default();
+        let times = led.iter().map(|partition| (partition.clone(), timestamp::EARLIEST_LOCAL)).collect();
+        let mut starts = Box::pin(client.list_offsets(&times)).await.unwrap_or_default();
+        for (partition, range) in led.into_iter().zip(ranges) {
+            if let (Ok(offsets), Some(Ok(local_start))) = (range, starts.remove(&partition)) {
+                logs.insert(partition, Log { leader, offsets, local_start });
+            }
+        }
+    }
+    logs
+}
+
+fn only_tiered(logs: &Logs) -> Vec<(&TopicPartition, i64)> {
+    let tiered = logs.iter().filter(|(_, log)| log.offsets.start < log.local_start);
+    tiered.map(|(partition, log)| (partition, log.local_start)).collect()
+}
+
+/// What becomes of each partition. No line is left out.
+fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
+    let mut lines = vec!["This deletes these topics here, with their configs and group offsets:".to_owned()];
+    for topic in topics {
+        lines.push(format!("  {} has {}", topic.name, topic.reason));
+        for partition in partitions(topic) {
+            let fate = match logs.get(&partition) {
+                None => "no leader names its offsets; each broker sets aside what its disk has".to_owned(),
+                Some(log) if log.offsets.is_empty() => "no records".to_owned(),
+                Some(log) => fate(log),
+            };
+            lines.push(format!("    {partition}: {fate}"));
+        }
+    }
+    lines.push("The mirror then copies what the source has. That needs room beside the logs that lie aside.".to_owned());
+    if !only_tiered(logs).is_empty() {
+        lines.push("Records that are only in the tier are LOST, unless the source has them. Read them with a consumer first.".to_owned());
+    }
+    if !sets_aside {
+        lines.push("A broker of an earlier release runs here. It DELETES its logs instead. Upgrade it first.".to_owned());
+    }
+    lines.push("To keep a failed topic as it is, run --stop --force instead.".to_owned());
+    lines
+}
+
+fn fate(Log { leader, offsets, local_start }: &Log) -> String {
+    let (mut parts, kept) = (Vec::new(), offsets.start.max(*local_start)..offsets.end);
+    if offsets.start < kept.start {
+        parts.push(format!("the offsets {} to {} are only in the tier, and are deleted", offsets.start, kept.start - 1));
+    }
+    if !kept.is_empty() {
+        parts.push(format!("the offsets {} to {} go aside on broker {leader}", kept.start, kept.end - 1));
+    }
+    parts.join("; ")
+}
+
+/// A line for each group that has offsets in the topics.
+async fn offsets_of_groups(client: &mut Client, topics: &[Doomed]) -> Result<Vec<String>, Error> {
+    let names: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    let mut lines = Vec::new();
+    for group in Box::pin(client.operation("listGroups", async |client| groups::list(client, &[], &[]).await)).await? {
+        let offsets = Box::pin(group_offsets(client, &group.group_id, GroupKind::of(&group))).await?;
+        let offsets = offsets.iter().filter(|(partition, _)| names.contains(&*partition.topic));
+        let offsets: Vec<String> = offsets.map(|(partition, offset)| format!("{offset} in {partition}")).collect();
+        if !offsets.is_empty() {
+            lines.push(format!("  {}: {}", group.group_id.as_str(), offsets.join(", ")));
+        }
+    }
+    if !lines.is_empty() {
+        let title = "These groups get the source's offsets instead. One that has none there begins by its auto.offset.reset:";
+        lines.insert(0, title.to_owned());
+    }
+    Ok(lines)
+}
+
+/// Makes the diverged topics failed ones, and waits until their leaders know.
+async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<(), Error> {
+    let diverged: Vec<String> = topics.iter().filter(|it| it.has_diverged).map(|topic| topic.name.clone()).collect();
+    for some in diverged.chunks(TOPICS_PER_REQUEST) {
+        session.ask(&Request::FailDivergedTopics { mirror: session.name().to_owned(), topics: some.to_vec() }).await?;
+    }
+
+    let give_up = Instant::now() + PATIENCE;
+    loop {
+        let described = session.mirror().await?.topics;
+        let ready: BTreeSet<&str> = described.iter().filter(|it| may_recover(it)).map(|topic| &*topic.name).collect();
+        let Some(waiting) = topics.iter().find(|topic| !ready.contains(&*topic.name)) else { return Ok(()) };
+        if Instant::now() >= give_up {
+            return Err(refusal(format!(
+                "Not every partition of {} has a leader that reports it as FAILED. Nothing is deleted; run --recover again.",
+                waiting.name
+            )));
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Fails if something keeps the mirror from copying one of the topics again.
+async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<(), Error> {
+    let failure = session.refresh().await?;
+    let mirror = session.mirror().await?;
+    let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
+    let missing: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).filter(|name| !mirrored.contains(name)).collect();
+    let refused: BTreeSet<&str> =
+        mirror.troubles.iter().filter_map(|trouble| trouble.topic.as_deref()).filter(|name| missing.contains(name)).collect();
+    if !refused.is_empty() {
+        session.say(problems(&mirror));
+        return Err(refusal(format!("{} could not begin again.", counted(refused.len(), "topic"))));
+    }
+    session.say(missing.iter().map(|name| format!("{name} is not mirrored now. It begins when the source lists it.")));
+    session.say(failure);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_names_each_reason_and_the_fate_of_every_offset() {
+        let topic = Doomed {
+            name: "t".to_owned(),
+            reason: "failed: why".to_owned(),
+            partitions: 4,
+            has_diverged: false,
+        };
+        let log = |index, offsets, local_start| (TopicPartition::new("t", index), Log { leader: 2, offsets, local_start });
+        let logs = [log(0, 3..10, 3), log(2, 5..5, 5), log(3, 0..9, 6)].into();
+        let lines = plan(&[topic], &logs, true);
+        let expected = [
+            "  t has failed: why",
+            "    t-0: the offsets 3 to 9 go aside on broker 2",
+            "    t-1: no leader names its offsets; each broker sets aside what its disk has",
+            "    t-2: no records",
+            "    t-3: the offsets 0 to 5 are only in the tier, and are deleted; the offsets 6 to 8 go aside on broker 2",
+        ];
+        assert_eq!(lines[1..6], expected);
+        assert!(lines[7].contains("LOST"), "{lines:?}");
+    }
+}
