@@ -126,7 +126,12 @@ pub fn adopted<'a>(source: &[Acl], settings: &Settings, here: &Here<'a>, joining
         // Without its last ACL, a topic may be open to all.
         let stays_closed = || {
             !here.allows_everyone
-                || source.iter().any(|other| other.resource_type == ResourceType::Topic && other.covers(name))
+                || source.iter().any(|other| {
+                    other.resource_type == ResourceType::Topic
+                        && other.covers(name)
+                        && is_selected(other, settings)
+                        && !is_like_the_fence(other)
+                })
         };
         if source.contains(acl) {
             covered(acl, &here.own).all(|topic| joining.contains(topic))
@@ -387,6 +392,9 @@ mod tests {
             adopted(source, &Settings::default(), here, &["a1"].into()).into_iter().cloned().collect()
         };
         assert_eq!(adopted(&source, &here), acls(&follow).into_iter().collect());
-        assert_eq!(adopted(&[], &Here { allows_everyone: true, ..here }), [acl(FENCE)].into());
+        assert_eq!(
+            adopted(&[acl("DENY * WRITE TOPIC *")], &Here { allows_everyone: true, ..here }),
+            [acl(FENCE)].into()
+        );
     }
 }

@@ -210,6 +210,8 @@ pub struct Parting {
     pub shared_end: i64,
     /// The source's batches end here. The abort markers of a forced stop follow.
     pub copied_end: i64,
+    /// The checksum of the batch before `copied_end`.
+    pub last_crc: Option<u32>,
     /// The time of the stop.
     pub at_ms: i64,
 }

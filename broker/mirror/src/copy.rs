@@ -134,6 +134,10 @@ pub struct PartitionCopy {
     asks_who_wrote_at_ms: i64,
     /// After a forced cut-over: where the aborted transactions begin, and where their markers begin.
     aborts: Option<(Offset, Offset)>,
+    /// After the cut-over: the checksum of the source's last batch.
+    last_crc: Option<u32>,
+    /// The last `delete.retention.ms` that was reported as shorter, and when to repeat that.
+    reported: Option<(i64, i64)>,
     open_transactions: Vec<Transaction>,
     aborted_transactions: Vec<Transaction>,
 }
@@ -207,6 +211,8 @@ impl PartitionCopy {
             is_followed_back: None,
             asks_who_wrote_at_ms: 0,
             aborts: None,
+            last_crc: None,
+            reported: None,
             open_transactions: Vec::new(),
             aborted_transactions: Vec::new(),
         }

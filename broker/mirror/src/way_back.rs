@@ -103,7 +103,7 @@ mod tests {
     /// Each partition has a shared end, a copied end and a stop offset.
     fn copy(stops: &[[i64; 3]]) -> Topic {
         let partition = |(index, &[shared_end, copied_end, stop]): (i32, &[i64; 3])| {
-            let parting = Some(Parting { shared_end, copied_end, at_ms: 100 + i64::from(index) });
+            let parting = Some(Parting { shared_end, copied_end, at_ms: 100 + i64::from(index), last_crc: None });
             Partition { index, stop_offset: Some(stop), parting, ..Partition::default() }
         };
         let (partitions, source_topic_id) =

@@ -338,7 +338,17 @@ impl LogReader {
     /// # Errors
     /// Those of the disk.
     pub fn last_batch(&self) -> Result<Option<Bytes>, ReadError> {
-        let end = self.end_of_batches_below(self.log_end_offset())?;
+        self.batch_below(self.log_end_offset())
+    }
+
+    /// The checksum of the batch that ends at this offset, if there is one and it can be read.
+    pub fn crc_before(&self, offset: Offset) -> Option<u32> {
+        let batch = self.batch_below(offset.min(self.log_end_offset())).ok()??;
+        crate::scan::headers(&batch).next().filter(|header| header.next_offset() == offset).map(|header| header.crc)
+    }
+
+    fn batch_below(&self, offset: Offset) -> Result<Option<Bytes>, ReadError> {
+        let end = self.end_of_batches_below(offset)?;
         self.on_view(|view| {
             let index = view.segment_of(end - 1);
             let Some(segment) = view.segments.get(index).filter(|_| end > view.log_start_offset) else {

@@ -47,6 +47,10 @@ impl Export {
     pub(crate) async fn run(&self, shell: &mut Shell) -> Result<(), End> {
         // Damage ends the export before it writes anything.
         let logs = self.logs()?;
+        let has_two_topics = logs.windows(2).any(|pair| pair[0].partition.topic != pair[1].partition.topic);
+        if has_two_topics && matches!(self.destination, Destination::Topic { .. }) {
+            return Err(End::failed("The entries are of several topics. Export one topic at a time."));
+        }
         let sieves = logs.iter().map(Log::sieve).collect::<Result<Vec<_>, _>>()?;
         let (mut sink, mut counts) = (Sink::open(&self.destination, shell).await?, Counts::default());
         for (log, sieve) in logs.iter().zip(sieves) {

@@ -247,9 +247,10 @@ pub(super) fn offset_below_start(pair: &mut Pair) -> Outcome {
 /// The cut-over of `_schemas` refuses beside the source's registry. After a forced one, new ids leave room for the lost ones.
 pub(super) fn registry(pair: &mut Pair) -> Outcome {
     let address = format!("127.0.0.1:{}", free_port()?);
-    pair.target
-        .node(1)
-        .add_settings(&format!("schema.registry.listener=http://{address}\nauthorizer.class.name=\n"))?;
+    // Without SASL and an authorizer, the registry needs no login.
+    let node = pair.target.node(1);
+    let listeners = format!("listeners=PLAINTEXT://{},CONTROLLER://{}", node.bootstrap(), node.controller());
+    node.add_settings(&format!("schema.registry.listener=http://{address}\nauthorizer.class.name=\n{listeners}\n"))?;
     pair.boot()?;
     topics::create(&pair.source, "_schemas", 1, &[("cleanup.policy", "compact")])?;
     let member: BaseConsumer = client(&pair.source.bootstrap()).set("group.id", "schema-registry").create()?;

@@ -90,6 +90,8 @@ const CASES: &[(&str, Case)] = &[
     ("way-back-planned", (Side::Milena, ONE, ONE, way_back::planned)),
     ("way-back-after-disaster", (Side::Milena, ONE, ONE, way_back::after_disaster)),
     ("way-back-after-aborts", (Side::Milena, ONE, ONE, way_back::after_aborts)),
+    ("way-back-after-loss", (Side::Milena, ONE, ONE, way_back::after_loss)),
+    ("way-back-tiered", (Side::Milena, TIERED, ONE, way_back::tiered)),
     ("way-back-too-late", (Side::Milena, CLEANING, CLEANING, way_back::too_late)),
     ("way-back-acls", (Side::Milena, ONE, ONE, way_back::acls)),
     ("way-back-no-circle", (Side::Milena, ONE, ONE, way_back::no_circle)),

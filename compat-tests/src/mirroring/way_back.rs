@@ -95,6 +95,53 @@ pub(super) fn after_aborts(pair: &mut Pair) -> Outcome {
     require(keys == ["committed there", "plain"], &format!("the records that the new cluster lacks, not {keys:?}"))
 }
 
+/// The old cluster has lost copied records, and has acknowledged others at their offsets. The export must take these, too.
+pub(super) fn after_loss(pair: &mut Pair) -> Outcome {
+    pair.boot_with_orders()?;
+    pair.source.stop(&[1])?;
+    pair.source.save()?;
+    pair.source.start(Side::Milena, &[1])?;
+    topics::append(&pair.source, ORDERS, 0, 2)?;
+    pair.until_equal(ORDERS)?;
+    pair.source.stop(&[1])?;
+    pair.run("--stop --force")?;
+    pair.source.restore()?;
+    pair.source.start(Side::Milena, &[1])?;
+    for (key, count) in [("rewritten", 2), ("beyond", 1)] {
+        topics::append_batch(&pair.source, ORDERS, 0, &topics::orders(count).keyed(key))?;
+    }
+
+    turn(pair)?;
+    pair.launch("--start --topics .*")?.refuses("only this cluster has")?;
+    pair.run("--recover --topics orders --yes")?;
+    let exported = pair.export_to_file(ORDERS)?;
+    require(exported.len() == 13, &format!("the whole log, not {exported:?}"))
+}
+
+/// The old cluster's own records are only in its tier, which a recovery would delete.
+pub(super) fn tiered(pair: &mut Pair) -> Outcome {
+    pair.boot()?;
+    topics::create(
+        &pair.source,
+        ORDERS,
+        1,
+        &[("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.ms", "100")],
+    )?;
+    pair.follow()?;
+    pair.run("--stop --force")?;
+    until("the first record leaves the disk", || {
+        topics::append(&pair.source, ORDERS, 0, 1)?;
+        let local_start = tool(&pair.source, "get-offsets --topic orders --time earliest-local")?;
+        require(local_start.trim() != "orders:0:0", "a local start above 0")
+    })?;
+
+    turn(pair)?;
+    pair.launch("--start --topics .*")?.refuses("only this cluster has")?;
+    pair.launch("--recover --topics orders --yes")?.refuses("Nothing is deleted: the tier")?;
+    require(topics::offsets(&pair.target, ORDERS)?[0].start == 0, "the topic has its first record")?;
+    pair.run("--recover --topics orders --yes --force").map(drop)
+}
+
 /// The new cluster deletes a key, and removes its tombstone before the old one returns.
 pub(super) fn too_late(pair: &mut Pair) -> Outcome {
     pair.errors.declare(&[FAILED]);

@@ -91,6 +91,8 @@ pub struct MirroredPartition {
     pub joined_at: Option<i64>,
     /// From this offset on, the source may lack the records. It has the earlier ones, except for their open transactions.
     pub own_from: Option<i64>,
+    /// `own_from` holds only for a log whose batch before that offset has this checksum.
+    pub shared_crc: Option<u32>,
     /// How the copy has ended. Older records of a stop lack it.
     pub parting: Option<Parting>,
 }
@@ -102,6 +104,8 @@ pub struct Parting {
     pub shared_end: i64,
     /// The source's batches end here. The abort markers of a forced stop follow.
     pub copied_end: i64,
+    /// The checksum of the batch before `copied_end`.
+    pub last_crc: Option<u32>,
     /// The log start offset at the stop.
     pub log_start: i64,
     /// By this cluster's clocks. No client has written here earlier.
@@ -180,9 +184,12 @@ pub struct Join {
     pub stopped_at_ms: i64,
     /// The ACLs of this cluster that follow the source from now on.
     pub acls: Vec<crate::acl::Acl>,
-    /// If the logs do not end at `offsets`: the reason with which the topic fails at once, and `own_from` of each partition.
-    pub divergence: Option<(Arc<str>, Vec<i64>)>,
+    /// If the logs do not end at `offsets`: the reason with which the topic fails at once, and the tail of each partition.
+    pub divergence: Option<(Arc<str>, Vec<Tail>)>,
 }
+
+/// [`MirroredPartition::own_from`] and [`MirroredPartition::shared_crc`].
+pub type Tail = (i64, Option<u32>);
 
 /// What the leader of one partition has found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

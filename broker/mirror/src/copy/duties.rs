@@ -13,6 +13,8 @@ use crate::way_back::follows_back;
 const REPORT_MIN_MS: i64 = 1_000;
 /// The longest pause between two reports of `Reached`.
 const REPORT_MAX_MS: i64 = 3_600_000;
+/// The pause before a value is reported again. A controller of format 4 never stores it.
+const REPEAT_MS: i64 = 30_000;
 /// A copy with less lag than this gets no warning, however short `delete.retention.ms` is.
 const WARNING_MIN_MS: i64 = 2_000;
 /// The pause between two questions whether the source mirrors a stopped partition.
@@ -107,6 +109,16 @@ impl PartitionCopy {
         self.aborts = Some(offsets);
     }
 
+    /// Where the source's batches end in a log that is closed at `end`.
+    pub fn copied_end(&self, end: Offset) -> Offset {
+        self.aborts.map_or(end, |(_, markers)| markers)
+    }
+
+    /// Takes the checksum of the batch before [`PartitionCopy::copied_end`].
+    pub fn on_last_crc(&mut self, crc: Option<u32>) {
+        self.last_crc = crc;
+    }
+
     /// What to report to the controller now. The finding is returned again later, until the metadata has it.
     pub fn finding(&mut self, local: Local, now: Now) -> Option<Finding> {
         if now.steady_ms < self.reports_at_ms || self.terms.stored.stop_offset.is_some() {
@@ -124,7 +136,7 @@ impl PartitionCopy {
                 Some(if reports { Finding::Reached(parted, self.tombstones_ms(None)) } else { Finding::Joined })
             }
             _ if self.terms.state == MirrorState::Forced => None,
-            _ => self.news(local),
+            _ => self.news(local, now),
         }?;
         self.reports_at_ms = now.steady_ms + REPORT_MIN_MS;
         Some(finding)
@@ -134,11 +146,18 @@ impl PartitionCopy {
         let aborts = self.aborts.filter(|_| !planted::is(Bug::PartAtStopOffset));
         let (shared_end, copied_end) = aborts.unwrap_or((end, end));
         let log_start = if planted::is(Bug::KeepOffsetsBelowStart) { 0 } else { local.start };
-        Parting { shared_end, copied_end, log_start, at_ms: now.wall_ms, is_forced: self.aborts.is_some() }
+        Parting {
+            shared_end,
+            copied_end,
+            last_crc: self.last_crc,
+            log_start,
+            at_ms: now.wall_ms,
+            is_forced: self.aborts.is_some(),
+        }
     }
 
     /// What the next leader needs to judge a gap, if the metadata has an older `Reached` or a longer `delete.retention.ms`.
-    fn news(&self, local: Local) -> Option<Finding> {
+    fn news(&mut self, local: Local, now: Now) -> Option<Finding> {
         let stored = self.terms.stored;
         let known_ms = self.tombstones_ms(stored.reached);
         let interval_ms = known_ms.map_or(REPORT_MAX_MS, |ms| (ms / 10).clamp(REPORT_MIN_MS, REPORT_MAX_MS));
@@ -150,8 +169,12 @@ impl PartitionCopy {
         if let Some(reached) = self.lag.reached().filter(|new| new.offset <= local.high_watermark).filter(is_due) {
             return Some(Finding::Reached(reached, self.tombstones_ms(Some(reached))));
         }
-        let is_shorter = known_ms.is_some_and(|known| stored.tombstones_ms.is_none_or(|stored| known < stored));
-        Some(Finding::Reached(stored.reached.filter(|_| is_shorter)?, known_ms))
+        let shorter_ms = known_ms.filter(|known| stored.tombstones_ms.is_none_or(|stored| *known < stored))?;
+        if self.reported.is_some_and(|(value, repeats_at_ms)| value == shorter_ms && now.steady_ms < repeats_at_ms) {
+            return None;
+        }
+        self.reported = Some((shorter_ms, now.steady_ms + REPEAT_MS));
+        Some(Finding::Reached(stored.reached?, known_ms))
     }
 
     /// Whether to ask if the source mirrors this partition from this cluster: it has later records, or another topic of this name.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_metadata::image::{MetadataImage, TopicImage};
+use milena_metadata::mirror::MirroredPartition;
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::{Log, Reason};
 use uuid::Uuid;
@@ -42,13 +43,20 @@ impl Replicas {
             let is_ahead = known.is_some_and(|known| partition.reader().latest_epoch() > Some(known.leader_epoch));
             let (this, is_kept) = (Arc::clone(self), is_ahead || !is_same_history);
             let (topic_id, index) = (partition.topic_id, partition.topic_partition.partition);
-            let is_recovered =
-                reason == Reason::TopicDeleted && before.mirrors.refuses_writes(topic_id, index).is_some();
-            let own_from = before.mirrors.partition(topic_id, index).own_from;
+            // A broker that was stalled during the recovery knows only the next copy with this name.
+            let successor = image.topics.by_name(&partition.topic_partition.topic);
+            let is_recovered = reason == Reason::TopicDeleted
+                && (before.mirrors.refuses_writes(topic_id, index).is_some()
+                    || successor.is_some_and(|topic| image.mirrors.refuses_writes(topic.id, index).is_some()));
+            let MirroredPartition { own_from, shared_crc, .. } = before.mirrors.partition(topic_id, index);
             async move {
                 let remove_log = |log: &mut Log| {
                     if is_kept || (is_recovered && log.log_start_offset() < log.log_end_offset()) {
-                        this.keep_log(&partition, log, own_from, now);
+                        // This log may have lost records that the source has copied, and may have others in their place.
+                        let is_shared = |offset: &Offset| {
+                            shared_crc.is_some() && partition.reader().crc_before(*offset) == shared_crc
+                        };
+                        this.keep_log(&partition, log, own_from.filter(is_shared), now);
                     } else {
                         this.delete_log(&partition, log, reason);
                     }

@@ -68,7 +68,8 @@ fn describe_topic(
             leader: partition.leader,
             stop_offset,
             progress: link.and_then(|link| link.progress(topic.id, index)),
-            parting: parting.map(|Parting { shared_end, copied_end, at_ms, .. }| api::Parting {
+            parting: parting.map(|Parting { shared_end, copied_end, last_crc, at_ms, .. }| api::Parting {
+                last_crc,
                 shared_end,
                 copied_end,
                 at_ms,

@@ -66,7 +66,8 @@ pub(super) async fn offered(
             found.diverged.push(Diverged { topic: name.to_owned(), reason, own_from });
         }
         let stopped_at_ms = if planted::is(Bug::JoinInTime) { i64::MAX } else { stopped_at_ms };
-        let divergence = divergence.map(|(reason, own_from)| (reason.into(), own_from));
+        let crcs = copy.partitions.iter().map(|partition| partition.parting?.last_crc).chain(std::iter::repeat(None));
+        let divergence = divergence.map(|(reason, own_from)| (reason.into(), own_from.into_iter().zip(crcs).collect()));
         let joins = Some(Join { topic_id: id, offsets, stopped_at_ms, acls: Vec::new(), divergence });
         topics.extend(with_own_configs(image, &[(name, listed)]).pop().map(|topic| SourceTopic { joins, ..topic }));
     }

@@ -72,7 +72,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
             say(&format!("{:>14} bytes  {}", found.bytes, found.path.display()));
             if let Some(offset) = found.own_from {
                 say(&format!(
-                    "{:22}An export begins at offset {offset}: the other cluster has the earlier records.",
+                    "{:22}An export begins at offset {offset}: the other cluster has copied the earlier records.",
                     ""
                 ));
             }

@@ -43,7 +43,7 @@ const OPTIONS: &[Opt] = &[
     ),
     value(&["topics"], "regex", "The topics. --start and --recover need it; the others take all by default. May be repeated."),
     value(&["exclude"], "regex", "start: topics to leave out. May be repeated."),
-    flag(&["force"], "stop: do not wait for the source, and abort open transactions."),
+    flag(&["force"], "stop: do not wait for the source, and abort open transactions. recover: give up the tier of a diverged topic."),
     flag(&["json"], "describe: print everything as JSON."),
     flag(&["yes"], "recover: do not ask."),
 ];
@@ -61,7 +61,7 @@ const ACTIONS: [(&str, &[&str], &[&str]); 11] = [
     ("pause", &[], &["topics"]),
     ("resume", &[], &["topics"]),
     ("stop", &[], &["topics", "force"]),
-    ("recover", &["topics"], &["yes"]),
+    ("recover", &["topics"], &["yes", "force"]),
     ("verify", &[], &["topics", "mirror-config"]),
     ("delete", &[], &[]),
 ];
@@ -97,7 +97,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "resume" => change(session, Change::Resume, "Resumed").await,
         "stop" if options.has("force") => Box::pin(stop::force(session)).await,
         "stop" => Box::pin(stop::run(session)).await,
-        "recover" => Box::pin(recover::run(session, options.has("yes"))).await,
+        "recover" => Box::pin(recover::run(session, &options)).await,
         "verify" => Box::pin(verify::run(session, config)).await,
         _ => delete(session).await,
     };

@@ -15,6 +15,7 @@ const TOMBSTONES_MS: u32 = 1;
 const JOINED_AT: u32 = 2;
 const OWN_FROM: u32 = 3;
 const PARTING: u32 = 4;
+const SHARED_CRC: u32 = 5;
 
 /// A change of a mirror, or of what it has copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,11 +76,12 @@ impl MirrorRecord {
                 if let Some(epoch) = partition.stop_epoch {
                     tagged.field_if(true, STOP_EPOCH, |field| field.int32(epoch));
                 }
-                let &MirroredPartition { tombstones_ms, joined_at, own_from, parting, .. } = partition;
+                let &MirroredPartition { tombstones_ms, joined_at, own_from, parting, shared_crc, .. } = partition;
                 for (tag, value) in [(TOMBSTONES_MS, tombstones_ms), (JOINED_AT, joined_at), (OWN_FROM, own_from)] {
                     tagged.field_if(value.is_some(), tag, |field| field.int64(value.unwrap_or_default()));
                 }
                 tagged.field_if(parting.is_some(), PARTING, |field| encode_parting(field, parting.unwrap_or_default()));
+                tagged.field_if(shared_crc.is_some(), SHARED_CRC, |field| encode_crc(field, shared_crc));
                 return;
             }
             Self::Acl { id, mirrors } => {
@@ -133,6 +135,7 @@ impl MirrorRecord {
                 JOINED_AT => partition.joined_at = Some(field.int64()?),
                 OWN_FROM => partition.own_from = Some(field.int64()?),
                 PARTING => partition.parting = Some(decode_parting(field)?),
+                SHARED_CRC => partition.shared_crc = decode_crc(field)?,
                 _ => {}
             }
             Ok(())
@@ -146,6 +149,7 @@ pub(super) fn encode_parting(writer: &mut Writer<'_>, parting: Parting) {
         writer.int64(value);
     }
     writer.boolean(parting.is_forced);
+    encode_crc(writer, parting.last_crc);
 }
 
 pub(super) fn decode_parting(reader: &mut Reader<'_>) -> Result<Parting, WireError> {
@@ -155,7 +159,16 @@ pub(super) fn decode_parting(reader: &mut Reader<'_>) -> Result<Parting, WireErr
         log_start: reader.int64()?,
         at_ms: reader.int64()?,
         is_forced: reader.boolean()?,
+        last_crc: decode_crc(reader)?,
     })
+}
+
+pub(super) fn encode_crc(writer: &mut Writer<'_>, crc: Option<u32>) {
+    encode_option(writer, crc.map(u32::cast_signed), Writer::int32);
+}
+
+pub(super) fn decode_crc(reader: &mut Reader<'_>) -> Result<Option<u32>, WireError> {
+    Ok(decode_option(reader, Reader::int32)?.map(i32::cast_unsigned))
 }
 
 pub(super) fn encode_state(writer: &mut Writer<'_>, state: MirrorState) {

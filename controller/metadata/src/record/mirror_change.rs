@@ -7,8 +7,8 @@ use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 
 use super::RecordError;
 use super::mirror::{
-    decode_keys, decode_option, decode_parting, decode_rules, decode_state, encode_keys, encode_option, encode_parting,
-    encode_rules, encode_state,
+    decode_crc, decode_keys, decode_option, decode_parting, decode_rules, decode_state, encode_crc, encode_keys,
+    encode_option, encode_parting, encode_rules, encode_state,
 };
 use crate::acl::Acl;
 use crate::mirror::{ChangeMirror, Finding, Join, MirrorChange, MirrorConfig, PartitionReport, Reached, SourceTopic};
@@ -151,16 +151,21 @@ fn decode_topic(reader: &mut Reader<'_>) -> Result<SourceTopic, WireError> {
 fn encode_join_details(writer: &mut Writer<'_>, join: &Join) {
     writer.int64(join.stopped_at_ms);
     writer.array(&join.acls, |writer, acl| acl.encode(writer));
-    encode_option(writer, join.divergence.as_ref(), |writer, (reason, own_from)| {
+    encode_option(writer, join.divergence.as_ref(), |writer, (reason, tails)| {
         writer.string(reason);
-        writer.array(own_from, |writer, offset| writer.int64(*offset));
+        writer.array(tails, |writer, (offset, crc)| {
+            writer.int64(*offset);
+            encode_crc(writer, *crc);
+        });
     });
 }
 
 fn decode_join_details(reader: &mut Reader<'_>, join: &mut Join) -> Result<(), WireError> {
     join.stopped_at_ms = reader.int64()?;
     join.acls = reader.array(7, Acl::decode)?;
-    join.divergence = decode_option(reader, |reader| Ok((reader.string()?, reader.array(8, Reader::int64)?)))?;
+    join.divergence = decode_option(reader, |reader| {
+        Ok((reader.string()?, reader.array(9, |reader| Ok((reader.int64()?, decode_crc(reader)?)))?))
+    })?;
     Ok(())
 }
 

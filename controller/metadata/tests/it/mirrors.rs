@@ -72,7 +72,10 @@ pub(crate) fn creation(source_cluster_id: &str) -> MirrorChange {
 }
 
 fn ended_at(end: i64) -> Finding {
-    Finding::Ended(end, Some(Parting { shared_end: end, copied_end: end, log_start: 0, at_ms: 7, is_forced: true }))
+    Finding::Ended(
+        end,
+        Some(Parting { shared_end: end, copied_end: end, log_start: 0, at_ms: 7, is_forced: true, last_crc: Some(9) }),
+    )
 }
 
 fn joining(topic_id: Uuid, offsets: &[i64]) -> SourceTopic {
@@ -391,7 +394,7 @@ fn a_diverged_topic_fails_at_once_and_never_counts_as_a_copy() {
     create(cluster, vec![new_topic("t", 2, 1)]);
     accepts(cluster, "old", creation("new"));
     let mut topic = joining(cluster.topic("t").id, &[1, 3]);
-    topic.joins.as_mut().unwrap().divergence = Some(("own records".into(), vec![2, 3]));
+    topic.joins.as_mut().unwrap().divergence = Some(("own records".into(), vec![(2, Some(u32::MAX)), (3, None)]));
     accepts(cluster, "old", MirrorChange::Follow(vec![topic]));
     assert_eq!((state(cluster), leader_epochs(cluster), partition(cluster, 0).own_from), (Failed, vec![1, 1], Some(2)));
 

@@ -102,6 +102,11 @@ impl Led {
             Ok(()) => self.partition.end_mirror(leader_epoch).await.map_err(|error| error.to_string()),
             Err(error) => Err(error),
         };
+        if let Ok(Some(end)) = outcome {
+            let copied_end = self.copy.lock().copied_end(end);
+            let crc = self.partition.with_log(|_| self.partition.reader().crc_before(copied_end)).await;
+            self.copy.lock().on_last_crc(crc);
+        }
         self.copy.lock().on_closed(leader_epoch, outcome, now(&link.node));
     }
 

@@ -19,6 +19,7 @@ use super::{
     session::{Session, counted, refusal},
     verify::{group_offsets, log_ranges},
 };
+use crate::options::Options;
 
 /// The most topics in one request.
 const TOPICS_PER_REQUEST: usize = 50;
@@ -31,6 +32,8 @@ struct Doomed {
     name: String,
     reason: String,
     partitions: usize,
+    /// Whether clients have written to it in this cluster.
+    was_own: bool,
     /// Whether it is still an ordinary topic.
     has_diverged: bool,
 }
@@ -45,7 +48,7 @@ struct Log {
 
 type Logs = BTreeMap<TopicPartition, Log>;
 
-pub(super) async fn run(session: &mut Session<'_>, is_confirmed: bool) -> Result<(), Error> {
+pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Error> {
     // Only a round compares this cluster's own topics with the source.
     let mut mirror = session.mirror().await?;
     if !mirror.diverged.is_empty() || doomed(&mirror).is_empty() {
@@ -54,6 +57,7 @@ pub(super) async fn run(session: &mut Session<'_>, is_confirmed: bool) -> Result
     }
     let topics = doomed(&mirror);
     if topics.is_empty() {
+        session.say(problems(&mirror));
         return Err(refusal("No failed topic matches. --recover takes only failed and diverged topics."));
     }
 
@@ -61,18 +65,27 @@ pub(super) async fn run(session: &mut Session<'_>, is_confirmed: bool) -> Result
     let offsets = Box::pin(offsets_of_groups(&mut session.client, &topics)).await;
     session.say(plan(&topics, &logs, mirror.sets_aside));
     session.say(offsets.unwrap_or_else(|error| vec![format!("The group offsets cannot be listed: {error}")]));
-    if !is_confirmed {
+    let tiered = only_tiered(&logs);
+    let is_tiered = |topic: &&Doomed| topic.was_own && tiered.iter().any(|(it, _)| it.topic == topic.name);
+    if let Some(topic) = topics.iter().find(is_tiered).filter(|_| !options.has("force")) {
+        return Err(refusal(format!(
+            "Nothing is deleted: the tier of {} may have the last copies of records. Save them with a consumer, then add --force.",
+            topic.name
+        )));
+    }
+    if !options.has("yes") {
         session.say(["Go on? (y/n)".to_owned()]);
         let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
         if !["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()) {
             return Err(refusal("Nothing is deleted. --yes goes on without asking."));
         }
-        if only_tiered(&read_logs(&mut session.client, &topics).await) != only_tiered(&logs) {
-            return Err(refusal("Other records are only in the tier by now. Nothing is deleted; run --recover again."));
-        }
     }
 
     Box::pin(close_diverged(session, &topics)).await?;
+    let latest = read_logs(&mut session.client, &topics).await;
+    if !options.has("force") && !only_tiered(&latest).is_subset(&tiered) {
+        return Err(refusal("More records are only in the tier by now. Nothing is deleted; run --recover again."));
+    }
     // The request names each topic, so that one that fails meanwhile stays.
     for some in topics.chunks(TOPICS_PER_REQUEST) {
         let names: Vec<String> = some.iter().map(|topic| regex::escape(&topic.name)).collect();
@@ -80,7 +93,7 @@ pub(super) async fn run(session: &mut Session<'_>, is_confirmed: bool) -> Result
         session.ask(&Request::ChangeMirrorTopics { mirror, topics, change: Change::Recover }).await?;
     }
     session.say([format!("Deleted the copy of {}.", counted(topics.len(), "topic"))]);
-    if mirror.sets_aside {
+    if mirror.sets_aside && logs.values().any(|log| log.local_start < log.offsets.end) {
         session.say([
             "The logs lie aside. On the brokers named above, \"milena storage aside\" lists and exports them.".to_owned()
         ]);
@@ -93,6 +106,7 @@ fn doomed(mirror: &Mirror) -> Vec<Doomed> {
         name: topic.name.clone(),
         reason: format!("failed: {}", topic.reason.as_deref().unwrap_or("the reason is unknown")),
         partitions: topic.partitions.len(),
+        was_own: topic.partitions.iter().any(|partition| partition.own_from.is_some()),
         has_diverged: false,
     });
     let mut topics: Vec<Doomed> = failed.collect();
@@ -101,6 +115,7 @@ fn doomed(mirror: &Mirror) -> Vec<Doomed> {
         name: diverged.topic.clone(),
         reason: format!("diverged: {}", diverged.reason),
         partitions: diverged.own_from.len(),
+        was_own: true,
         has_diverged: true,
     }));
     topics
@@ -129,7 +144,7 @@ async fn read_logs(client: &mut Client, topics: &[Doomed]) -> Logs {
     logs
 }
 
-fn only_tiered(logs: &Logs) -> Vec<(&TopicPartition, i64)> {
+fn only_tiered(logs: &Logs) -> BTreeSet<(&TopicPartition, i64)> {
     let tiered = logs.iter().filter(|(_, log)| log.offsets.start < log.local_start);
     tiered.map(|(partition, log)| (partition, log.local_start)).collect()
 }
@@ -155,7 +170,13 @@ fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
     if !sets_aside {
         lines.push("A broker of an earlier release runs here. It DELETES its logs instead. Upgrade it first.".to_owned());
     }
-    lines.push("To keep a failed topic as it is, run --stop --force instead.".to_owned());
+    if topics.iter().any(|topic| topic.was_own) {
+        lines.push("The ALLOWs and the fence of a diverged topic go too, unless the source has them.".to_owned());
+    }
+    if let Some(topic) = topics.iter().find(|topic| !topic.has_diverged) {
+        let pattern = regex::escape(&topic.name);
+        lines.push(format!("To keep a failed topic as it is, run --stop --force --topics '{pattern}' instead."));
+    }
     lines
 }
 
@@ -211,17 +232,17 @@ async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<
     }
 }
 
-/// Fails if something keeps the mirror from copying one of the topics again.
+/// Fails if something keeps the mirror from copying a matching topic, also one that could not be recovered.
 async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<(), Error> {
     let failure = session.refresh().await?;
     let mirror = session.mirror().await?;
     let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
     let missing: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).filter(|name| !mirrored.contains(name)).collect();
     let refused: BTreeSet<&str> =
-        mirror.troubles.iter().filter_map(|trouble| trouble.topic.as_deref()).filter(|name| missing.contains(name)).collect();
+        mirror.troubles.iter().filter_map(|trouble| trouble.topic.as_deref()).filter(|name| !mirrored.contains(name)).collect();
     if !refused.is_empty() {
         session.say(problems(&mirror));
-        return Err(refusal(format!("{} could not begin again.", counted(refused.len(), "topic"))));
+        return Err(refusal(format!("{} could not begin.", counted(refused.len(), "topic"))));
     }
     session.say(missing.iter().map(|name| format!("{name} is not mirrored now. It begins when the source lists it.")));
     session.say(failure);
@@ -237,7 +258,7 @@ mod tests {
         let topic = Doomed {
             name: "t".to_owned(),
             reason: "failed: why".to_owned(),
-            partitions: 4,
+            partitions: 4, was_own: false,
             has_diverged: false,
         };
         let log = |index, offsets, local_start| (TopicPartition::new("t", index), Log { leader: 2, offsets, local_start });

@@ -187,12 +187,14 @@ fn join(
 
     mark(draft, mirror, source, topic.id);
     for (partition_id, &offset) in (0..).zip(offsets) {
+        let tail = divergence.as_ref().map(|(_, tails)| tails.get(partition_id as usize).copied().unwrap_or_default());
         let partition = MirroredPartition {
             joins_at: Some(offset),
             joined_at: Some(offset),
             // The source has been compacting its own records since its stop.
             reached: Some(Reached { offset, at_ms: context.now.min(*stopped_at_ms) }),
-            own_from: divergence.as_ref().map(|(_, all)| all.get(partition_id as usize).copied().unwrap_or(0)),
+            own_from: tail.map(|(offset, _)| offset),
+            shared_crc: tail.and_then(|(_, crc)| crc),
             ..MirroredPartition::default()
         };
         draft.push(Record::Mirror(MirrorRecord::Partition { topic_id: topic.id, partition_id, partition }));
