@@ -6,3 +6,4 @@ mod console;
 mod doctor;
 mod metrics;
 mod rebalance;
+mod small_disk;

@@ -1,6 +1,6 @@
 //! Faults that one node can have: disks, transactions and offsets.
 
-use std::{fs, io::Write as _, path::PathBuf, process::Command};
+use std::{fs, io::Write as _};
 
 use jiff::Timestamp;
 use kafka_protocol::{
@@ -16,6 +16,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_test_nodes::{Nodes, PATIENCE, Voters, run};
 
 use super::{assert_evidence, block_on, cluster::commit, cure, doctor, finding, ids, until_diagnosis, until_findings};
+use crate::small_disk::SmallDisk;
 
 /// An old version, because in the newest ones the broker tells the coordinator about the transaction (KIP-890).
 const PRODUCE_VERSION: i16 = 8;
@@ -120,24 +121,6 @@ fn a_failed_log_dir_is_found() {
     let diagnosis = until_diagnosis(&nodes.bootstrap(), |diagnosis| ids(diagnosis).contains(&"log-dir-offline"));
     assert_eq!(finding(&diagnosis, "log-dir-offline").evidence.len(), 1);
     assert_evidence(&diagnosis, "log-dir-offline", &format!("{} on broker 1", second.display()));
-}
-
-/// A file system of 64 MiB.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(path: PathBuf) -> Self {
-        fs::create_dir(&path).expect("the mount point is created");
-        let ran = run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(&path));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
-        Self(path)
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        run(Command::new("umount").arg("--lazy").arg(&self.0));
-    }
 }
 
 #[test]

@@ -2,32 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use milena_test_nodes::{Nodes, Voters, run, until};
 
 use super::prometheus::{ALERTS, Prometheus};
 use super::{open_ports, produce};
-
-/// A file system of 64 MB.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(path: PathBuf) -> Self {
-        fs::create_dir(&path).expect("the directory is made");
-        let ran = run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(&path));
-        assert_eq!(ran.code, Some(0), "this test needs root: {ran:?}");
-        Self(path)
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        run(Command::new("umount").arg("--lazy").arg(&self.0));
-    }
-}
+use crate::small_disk::SmallDisk;
 
 pub(crate) fn certificate_for_five_days(nodes: &Nodes) -> String {
     let key = rcgen::KeyPair::generate().expect("a key");

@@ -245,7 +245,7 @@ fn a_cut_over_has_no_way_back() {
     let (refused, asked) = (None, [Mirroring, Paused, Stopping, Ending, Forced, Stopped, Failed]);
     for (present, expected) in [
         (Mirroring, [Some(Mirroring), Some(Paused), Some(Stopping), refused, Some(Forced)]),
-        (Paused, [Some(Mirroring), Some(Paused), Some(Stopping), refused, Some(Forced)]),
+        (Paused, [Some(Mirroring), Some(Paused), refused, refused, Some(Forced)]),
         (Stopping, [Some(Mirroring), refused, Some(Stopping), Some(Ending), Some(Forced)]),
         (Ending, [refused, refused, Some(Ending), Some(Ending), Some(Forced)]),
         (Forced, [refused, refused, Some(Forced), Some(Forced), Some(Forced)]),
