@@ -13,7 +13,7 @@ use kafka_protocol::{
 use milena_client::{addresses, text, topic_name};
 use milena_net::Connector;
 use milena_protocol::records::BatchBuilder;
-use milena_test_nodes::{Nodes, PATIENCE, Voters, run};
+use milena_test_nodes::{Nodes, PATIENCE, Voters};
 
 use super::{assert_evidence, block_on, cluster::commit, cure, doctor, finding, ids, until_diagnosis, until_findings};
 use crate::small_disk::SmallDisk;

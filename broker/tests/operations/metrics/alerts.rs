@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use milena_test_nodes::{Nodes, Voters, run, until};
+use milena_test_nodes::{Nodes, Voters, until};
 
 use super::prometheus::{ALERTS, Prometheus};
 use super::{open_ports, produce};

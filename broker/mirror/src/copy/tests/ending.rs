@@ -69,7 +69,8 @@ fn the_end_needs_the_metadata_of_all_brokers() {
 #[test]
 fn the_stop_offset_is_the_sources_end_behind_a_gap_and_in_an_empty_log() {
     let mut world = World::caught_up();
-    world.change(|terms| terms.delete_retention_ms = Some(100_000));
+    world.compact(Some(100_000));
+    world.elect_here();
     world.source.end = 30;
     world.set(MirrorState::Ending);
     assert_eq!(stop_offset(&mut world), Some(30));
