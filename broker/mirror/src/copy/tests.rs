@@ -274,7 +274,7 @@ impl World {
             Finding::Joined => terms.stored.joins_at = None,
             Finding::Reached(reached, ms) => (terms.stored.reached, terms.stored.tombstones_ms) = (Some(reached), ms),
             Finding::Ended(end, _) => {
-                (terms.stored.stop_offset, terms.leader_epoch) = (Some(end), terms.leader_epoch + 1)
+                (terms.stored.stop_offset, terms.leader_epoch) = (Some(end), terms.leader_epoch + 1);
             }
         });
     }

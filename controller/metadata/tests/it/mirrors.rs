@@ -369,6 +369,7 @@ fn a_topic_joins_a_mirror_in_a_new_leader_epoch() {
     for (mut cluster, epoch) in [(ordinary, 1), (in_state(Stopped), 2)] {
         let cluster = &mut cluster;
         let topic_id = cluster.topic("t").id;
+        cluster.now = 9;
         accepts(cluster, "back", creation("new"));
         leaves_out(cluster, "back", joining(Uuid::max(), &[7, 8]), "another topic");
         leaves_out(cluster, "back", joining(topic_id, &[7]), "has copied 1");
