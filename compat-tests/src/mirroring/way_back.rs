@@ -40,7 +40,9 @@ pub(super) fn planned(pair: &mut Pair) -> Outcome {
 
     // Each cluster now has a stopped copy of the other one. The older of them must not hide a late write.
     topics::append(&pair.source, ORDERS, 0, 2)?;
-    pair.until_progress(ORDERS, "two late records", |progress| progress.late_records == Some(2))
+    pair.until_progress(ORDERS, "two late records", |progress| progress.late_records == Some(2))?;
+    mem::swap(&mut pair.source, &mut pair.target);
+    pair.launch("--start --topics .*")?.refuses("the offsets 15 to 16")
 }
 
 /// The old cluster has records of its own in two partitions. They stay until a recovery sets them aside, and an export brings them back.

@@ -189,6 +189,7 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     let troubled = mirror.troubles.iter().filter_map(|trouble| trouble.topic.as_deref());
     let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed).map(|topic| &*topic.name);
     let refused = troubled.filter(|name| !mirrored.contains(name)).chain(failed);
+    let refused = refused.chain(mirror.diverged.iter().map(|diverged| &*diverged.topic));
     let refused: BTreeSet<&str> = refused.filter(|name| !exclude.matches(name)).collect();
     if !refused.is_empty() {
         return Err(refusal(format!("{} could not begin.", counted(refused.len(), "topic"))));

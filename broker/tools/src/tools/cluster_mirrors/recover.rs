@@ -74,10 +74,10 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
         )));
     }
     if !options.has("yes") {
-        session.say(["Go on? (y/n)".to_owned()]);
+        session.say(["Delete them? (y/n)".to_owned()]);
         let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
         if !["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()) {
-            return Err(refusal("Nothing is deleted. --yes goes on without asking."));
+            return Err(refusal("Nothing is deleted. --yes deletes without asking."));
         }
     }
 
