@@ -51,6 +51,9 @@ impl Export {
         if has_two_topics && matches!(self.destination, Destination::Topic { .. }) {
             return Err(End::failed("The entries are of several topics. Export one topic at a time."));
         }
+        if self.from_offset.is_some() && logs.len() > 1 {
+            return Err(End::failed("--from-offset belongs to one partition. Export one at a time."));
+        }
         let sieves = logs.iter().map(Log::sieve).collect::<Result<Vec<_>, _>>()?;
         let (mut sink, mut counts) = (Sink::open(&self.destination, shell).await?, Counts::default());
         for (log, sieve) in logs.iter().zip(sieves) {

@@ -31,7 +31,7 @@ pub(crate) const PARTS: &[Part] = &[
         covers: "protocol broker/server broker/coordinator broker/share broker/net broker/tls broker/sasl broker/config broker/storage \
                  broker/replica controller/metadata compat-tests/src/scenarios compat-tests/src/raw compat-tests/src/cluster \
                  compat-tests/recorded compat-tests/deviations compat-tests/java compat-tests/javascript compat-tests/python",
-        minutes: 15,
+        minutes: 10,
         steps: &[Run(&["compat run"]), Run(&["compat run --three-nodes"])],
     },
     Part {
@@ -87,7 +87,7 @@ pub(crate) const PARTS: &[Part] = &[
         input: TestBuild,
         covers: "broker/adoption broker/zookeeper broker/storage broker/coordinator broker/server broker/src/cli controller \
                  compat-tests/src/moving compat-tests/src/zookeeper compat-tests/java",
-        minutes: 45,
+        minutes: 25,
         steps: &[Run(&["compat moving --all", "compat moving --planted", "compat zookeeper"])],
     },
     Part {
@@ -97,7 +97,7 @@ pub(crate) const PARTS: &[Part] = &[
         input: TestBuild,
         covers: "protocol broker/storage broker/partition broker/replica broker/server broker/coordinator controller \
                  broker/mirror xtask/src/alone compat-tests/src/mirroring/upgrade compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
-        minutes: 25,
+        minutes: 35,
         steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
     },
     Part {
@@ -116,7 +116,7 @@ pub(crate) const PARTS: &[Part] = &[
         tools: &[Librdkafka, Kafka, Seaweedfs, Emulators],
         input: TestBuild,
         covers: "broker/tier broker/store broker/replica broker/storage compat-tests/src/tiering",
-        minutes: 20,
+        minutes: 5,
         steps: &[Run(&[
             "compat tiering --all",
             "compat tiering --all --store azure",
@@ -149,7 +149,7 @@ pub(crate) const PARTS: &[Part] = &[
         input: TestBuild,
         covers: "protocol broker/server broker/coordinator broker/share broker/replica broker/config controller/metadata \
                  compat-tests/kafka-tests",
-        minutes: 35,
+        minutes: 25,
         steps: &[Run(&["xtask kafka-tests"])],
     },
     Part {

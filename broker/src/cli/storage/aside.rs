@@ -13,6 +13,13 @@ use crate::cli::{fail, say, tools};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("destination").args(["to_file", "to_topic"]).requires("export")))]
+// Clap waives a required option that conflicts with a given one, so each option of an export needs these conflicts.
+#[command(group(
+    ArgGroup::new("of_export")
+        .args(["export", "to_file", "to_topic", "bootstrap_server", "command_config", "from_offset", "open_transactions"])
+        .multiple(true)
+        .conflicts_with_all(["print", "remove"])
+))]
 pub(in crate::cli) struct Arguments {
     /// The Kafka configuration file to use.
     #[arg(long, short)]
@@ -24,10 +31,10 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "PATH", num_args = 1..)]
     remove: Vec<PathBuf>,
     /// Write the committed records of these entries to --to-file or --to-topic. The entries stay.
-    #[arg(long, value_name = "PATH", num_args = 1.., requires = "destination", conflicts_with_all = ["print", "remove"])]
+    #[arg(long, value_name = "PATH", num_args = 1.., requires = "destination")]
     export: Vec<PathBuf>,
     /// A new file, which gets one line of JSON for each record.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap_server", "command_config"])]
     to_file: Option<PathBuf>,
     /// A topic that is not compacted.
     #[arg(long, value_name = "TOPIC", requires = "bootstrap_server")]
@@ -116,4 +123,28 @@ fn entry<'a>(all: &'a [Aside], path: &Path) -> Result<&'a Aside, String> {
     let wanted = path.canonicalize().map_err(|error| format!("cannot open {}: {error}", path.display()))?;
     let found = all.iter().find(|found| found.path.canonicalize().is_ok_and(|found| found == wanted));
     found.ok_or_else(|| format!("{} does not lie aside in a log dir of this node", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_option_of_an_export_is_ignored() {
+        let is_valid = |line: &str| {
+            let words = ["aside", "-c", "file"].into_iter().chain(line.split(' '));
+            Arguments::augment_args(clap::Command::new("aside")).try_get_matches_from(words).is_ok()
+        };
+        assert!(is_valid("--export a b --to-file f") && is_valid("--export a --to-topic t --bootstrap-server h:1"));
+        for line in [
+            "--remove a --to-file f",
+            "--remove a --from-offset 3",
+            "--print a --to-topic t --bootstrap-server h:1",
+            "--export a --to-file f --bootstrap-server h:1",
+            "--export a --to-topic t",
+            "--export a",
+        ] {
+            assert!(!is_valid(line), "{line}");
+        }
+    }
 }

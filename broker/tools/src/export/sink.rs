@@ -7,6 +7,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use milena_client::{
     Client, Servers, Settings, To, addresses, check,
@@ -118,6 +119,9 @@ async fn check_is_not_compacted(client: &mut Client, topic: &str) -> Result<(), 
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let answer = client.operation("describeConfigs", async |client| client.ask(To::Any, |_| request.clone()).await);
     for row in Box::pin(answer).await?.results {
+        if row.error_code == ResponseError::UnknownTopicOrPartition.code() {
+            return Err(End::failed(format!("The topic {topic} does not exist. Create it first.")));
+        }
         check(row.error_code, None)
             .map_err(|error| End::failed(format!("The topic {topic} cannot be described: {error}")))?;
         if row.configs.iter().any(|it| {
