@@ -73,7 +73,14 @@ fn cluster(options: &Options, tools: &Tools, earlier: Option<&Program>) -> Outco
             moves.nodes.until_whole(&large::TOPICS)?;
         }
         moves.run(options.rounds)?;
-        ids().try_for_each(|id| LoggedErrors::default().check(&nodes.node(id).log()))
+        ids().try_for_each(|id| {
+            let (mut errors, log) = (LoggedErrors::default(), nodes.node(id).log());
+            // That release logs an ERROR for each request that reaches its controller during a stop.
+            if log.contains("Milena version: 0.1.0") {
+                errors.declare(&["error: raft stopped"]);
+            }
+            errors.check(&log)
+        })
     })();
     keep_if_failed(outcome, &mut nodes, "reassignments")
 }
