@@ -56,6 +56,7 @@ const COMPUTATIONS: [Line; 8] = [
     ("simulate-nodes --seeds 5", &[]),
     ("simulate-nodes --seeds 60 --planted", &[]),
     ("simulate-nodes --mirror --seeds 1 --only kill,cut,compaction,pauses,old-formats", &[]),
+    ("simulate-nodes --mirror --seeds 1 --only standby,kill,cut", &[]),
     ("simulate-nodes --mirror --seeds 5 --planted", &[]),
 ];
 
