@@ -48,7 +48,7 @@ const DISKS: [Line; 5] = [
 ];
 
 /// These only compute. A search for a planted bug ends at the seed that finds it.
-const COMPUTATIONS: [Line; 8] = [
+const COMPUTATIONS: [Line; 9] = [
     ("xtask kafka-tests --lint", &[KafkaTests]),
     ("xtask schemas --lint", &[Kafka, SchemaClients, Linters]),
     ("simulate --seeds 100", &[]),

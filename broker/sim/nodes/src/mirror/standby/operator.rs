@@ -1,4 +1,4 @@
-//! The operator of both clusters. It recovers what the messages say, and exports the partitions that they name.
+//! The operator of both clusters. It recovers what the messages say, and exports the offsets that they name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,14 +23,14 @@ pub(super) struct Operator {
     pair: Arc<Pair>,
     /// By site.
     commands: BTreeMap<i32, Commands>,
-    /// The site, the topic and the index of each partition that may have had records of its own.
-    named: BTreeSet<(i32, String, i32)>,
+    /// By site, topic and partition: the first offset that may have been only there.
+    named: BTreeMap<(i32, String, i32), i64>,
 }
 
 impl Operator {
     pub(super) fn new(pair: &Arc<Pair>) -> Self {
         let commands = pair.sites().map(|(site, _)| (site, Commands::new(pair, site))).into();
-        Self { pair: Arc::clone(pair), commands, named: BTreeSet::new() }
+        Self { pair: Arc::clone(pair), commands, named: BTreeMap::new() }
     }
 
     fn at(&mut self, site: i32) -> &mut Commands {
@@ -50,9 +50,13 @@ impl Operator {
             self.at(standby).send(&Request::FailDivergedTopics { mirror: MIRROR.to_owned(), topics: diverged }).await;
         }
         for topic in topics.iter().filter(|topic| may_recover(topic)) {
-            let is_named = |index| topic.reason.as_ref().is_some_and(|it| it.contains(&format!("partition {index}")));
-            let named = topic.partitions.iter().filter(|it| it.own_from.is_none() || is_named(it.index));
-            self.named.extend(named.map(|partition| (standby, topic.name.clone(), partition.index)));
+            for partition in &topic.partitions {
+                let reason = topic.reason.as_deref().filter(|_| partition.own_from.is_some());
+                if let Some(first) = reason.map_or(Some(0), |reason| first_named(reason, partition.index)) {
+                    let known = self.named.entry((standby, topic.name.clone(), partition.index)).or_insert(first);
+                    *known = first.min(*known);
+                }
+            }
             self.at(standby).change(&topic.name, Change::Recover).await;
         }
         topics
@@ -104,7 +108,7 @@ impl Operator {
             })
     }
 
-    /// The keys that `storage aside --export --open-transactions` saves from the named partitions.
+    /// The keys that `storage aside --export --open-transactions` saves from the named offsets.
     pub(super) fn export(&self) -> BTreeSet<String> {
         let mut keys = BTreeSet::new();
         for (site, cluster) in self.pair.sites() {
@@ -112,8 +116,8 @@ impl Operator {
                 let lists = log_dirs(&cluster.world).iter().flat_map(|dir| aside::list(&disk, Path::new(dir)));
                 for entry in lists.flatten() {
                     let name = entry.partition.as_ref().map(|it| (site, it.topic.to_string(), it.partition));
-                    if name.is_some_and(|name| self.named.contains(&name)) {
-                        export(&disk, &entry, &mut keys);
+                    if let Some(first) = name.and_then(|name| self.named.get(&name)) {
+                        export(&disk, &entry, *first, &mut keys);
                     }
                 }
             }
@@ -122,7 +126,13 @@ impl Operator {
     }
 }
 
-fn export(disk: &SimDisk, entry: &Aside, keys: &mut BTreeSet<String>) {
+/// Where "the offsets 3 to 5 of partition 1" or "any offset of partition 1" begins.
+fn first_named(reason: &str, index: i32) -> Option<i64> {
+    let (before, _) = reason.split_once(&format!(" of partition {index}"))?;
+    Some(before.rsplit(' ').nth(2).and_then(|first| first.parse().ok()).unwrap_or(0))
+}
+
+fn export(disk: &SimDisk, entry: &Aside, first: i64, keys: &mut BTreeSet<String>) {
     let files: Vec<_> = entry.segments.iter().map(|file| disk.read(file).unwrap_or_default()).collect();
     let all: Vec<BatchView<'_>> = files.iter().flat_map(|bytes| batches(bytes).map_while(Result::ok)).collect();
     let mut sieve = Sieve::new(entry.own_from.unwrap_or(0));
@@ -136,6 +146,7 @@ fn export(disk: &SimDisk, entry: &Aside, keys: &mut BTreeSet<String>) {
         .filter(|(number, it)| matches!(sieve.fate(*number, it.header()), Fate::Committed(_) | Fate::Open))
     {
         let found = records(batch.record_bytes(), batch.header().records_count).map_while(Result::ok);
+        let found = found.filter(|_| batch.header().base_offset >= first);
         keys.extend(found.filter_map(|record| Some(String::from_utf8_lossy(record.key?).into_owned())));
     }
 }
