@@ -75,9 +75,9 @@ fn cluster(options: &Options, tools: &Tools, earlier: Option<&Program>) -> Outco
         moves.run(options.rounds)?;
         ids().try_for_each(|id| {
             let (mut errors, log) = (LoggedErrors::default(), nodes.node(id).log());
-            // That release logs an ERROR for each request that reaches its controller during a stop.
+            // That release logs the ERROR lines of openraft at each stop. Later ones lower them.
             if log.contains("Milena version: 0.1.0") {
-                errors.declare(&["error: raft stopped"]);
+                errors.declare(&["(openraft."]);
             }
             errors.check(&log)
         })
