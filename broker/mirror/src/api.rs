@@ -88,7 +88,7 @@ pub struct Mirror {
     pub acls: Option<Comparison>,
     /// This cluster's topics that the source has taken over, and that have records of their own.
     pub diverged: Vec<Diverged>,
-    /// Whether `Recover` keeps the logs. A broker of format 4 deletes them.
+    /// Whether `Recover` keeps the logs. An older broker deletes them.
     pub sets_aside: bool,
 }
 
@@ -196,7 +196,7 @@ pub struct Partition {
     pub stop_offset: Option<i64>,
     /// Only the leader reports it.
     pub progress: Option<Progress>,
-    /// How the copy has ended. It is unknown for a stop by a broker of format 4.
+    /// Where and when the cut-over has ended the copy. An older broker or controller does not store this.
     pub parting: Option<Parting>,
     /// For a diverged topic: the source has the records below this offset, except for their open transactions.
     pub own_from: Option<i64>,
@@ -208,7 +208,7 @@ pub struct Partition {
 pub struct Parting {
     /// Consumers of both clusters get the same records below this offset.
     pub shared_end: i64,
-    /// The source's batches end here. The abort markers of a forced stop follow.
+    /// The offset after the last copied batch. A forced cut-over writes its abort markers from there on.
     pub copied_end: i64,
     /// The checksum of the batch before `copied_end`.
     pub last_crc: Option<u32>,

@@ -292,7 +292,7 @@ pub(super) fn create_table(site: &Site, topic: &str, delete_retention_ms: &str) 
     append_batch(site, topic, 0, &orders(1).keyed("deleted")).map(drop)
 }
 
-/// Writes a tombstone for that key, and waits until the cleaner has removed both.
+/// Writes a tombstone for the key `deleted`, and waits until the cleaner has removed the record and the tombstone.
 pub(super) fn delete_key_without_trace(site: &Site, topic: &str) -> Outcome {
     let producer: BaseProducer = client(&site.bootstrap()).create()?;
     producer.send(BaseRecord::<str, str, ()>::to(topic).key("deleted")).map_err(|(error, _)| error)?;

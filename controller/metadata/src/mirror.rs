@@ -93,7 +93,7 @@ pub struct MirroredPartition {
     pub own_from: Option<i64>,
     /// `own_from` holds only for a log whose batch before that offset has this checksum.
     pub shared_crc: Option<u32>,
-    /// How the copy has ended. Older records of a stop lack it.
+    /// Where and when the cut-over has ended the copy. An older broker or controller does not store this.
     pub parting: Option<Parting>,
 }
 
@@ -102,7 +102,7 @@ pub struct MirroredPartition {
 pub struct Parting {
     /// Consumers of both clusters get the same records below this offset. A transaction that the stop has aborted begins here.
     pub shared_end: i64,
-    /// The source's batches end here. The abort markers of a forced stop follow.
+    /// The offset after the last copied batch. A forced cut-over writes its abort markers from there on.
     pub copied_end: i64,
     /// The checksum of the batch before `copied_end`.
     pub last_crc: Option<u32>,

@@ -13,7 +13,7 @@ use crate::way_back::follows_back;
 const REPORT_MIN_MS: i64 = 1_000;
 /// The longest pause between two reports of `Reached`.
 const REPORT_MAX_MS: i64 = 3_600_000;
-/// The pause before a value is reported again. A controller of format 4 never stores it.
+/// The pause before a value is reported again. An older controller never stores it.
 const REPEAT_MS: i64 = 30_000;
 /// A copy with less lag than this gets no warning, however short `delete.retention.ms` is.
 const WARNING_MIN_MS: i64 = 2_000;

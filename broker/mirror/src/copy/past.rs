@@ -32,7 +32,7 @@ pub(super) struct Past {
     current: Option<Cleanup>,
     /// Earlier values, each with the time at which its successor was seen. Both rise.
     earlier: Vec<(i64, Timestamp)>,
-    /// When `current` arrived. `None` after the source has been silent.
+    /// When the configs were last read. A pause or a failed fetch clears it, because they may have changed since.
     read_ms: Option<i64>,
     /// When the last reading ended, also without success.
     tried_ms: Option<i64>,

@@ -43,7 +43,7 @@ impl Sieve {
             self.exceptions.extend(open.map(|(producer, (first, _))| ((producer, first), (number - 1, Fate::Open))));
         }
         if header.attributes.is_control() {
-            // Compaction removes the record of a marker only after those of its transaction.
+            // A marker may be empty. The cleaner has then removed its transaction's records too, so none is open.
             let Some((first, first_offset)) = self.open.remove(&header.producer_id) else { return };
             let fate = match marker {
                 _ if header.base_offset < self.from => return,

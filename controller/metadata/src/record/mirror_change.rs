@@ -1,6 +1,6 @@
 //! A [`ChangeMirror`] as bytes, for a node that forwards it to the active controller. It shares its fields with the records.
 //!
-//! The details of joins and reports follow their lists, so that a node of format 4 can ignore them or leave them out.
+//! The details of joins and reports follow their lists, so that an older node can ignore them or leave them out.
 
 use bytes::BytesMut;
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};

@@ -43,7 +43,7 @@ pub(super) async fn live(pair: Arc<Pair>) {
     }
 }
 
-/// The standby follows the primary while both break. Then it catches up, and everything is checked.
+/// The standby mirrors the primary while faults hit both. When it has caught up, the records and keys are checked.
 async fn follow(pair: &Arc<Pair>, standby: i32, application: &mut Application, operator: &mut Operator) {
     let (primary, mut troubles) = (other(standby), break_both(pair, pair.patience() / 2));
     let tending = async {

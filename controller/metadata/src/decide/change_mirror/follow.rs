@@ -191,7 +191,7 @@ fn join(
         let partition = MirroredPartition {
             joins_at: Some(offset),
             joined_at: Some(offset),
-            // The source has been compacting its own records since its stop.
+            // This log lacks what the source has written since its cut-over, and tombstones there may have expired.
             reached: Some(Reached { offset, at_ms: context.now.min(*stopped_at_ms) }),
             own_from: tail.map(|(offset, _)| offset),
             shared_crc: tail.and_then(|(_, crc)| crc),
