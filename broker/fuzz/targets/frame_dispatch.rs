@@ -88,7 +88,7 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
             let api = APIS[random.below(APIS.len())];
             let version = api.min + random.below((api.max - api.min + 1) as usize) as i16;
             let Some(message) = schema::request(api.key) else { return fuzzer_mutate(data, size, max_size) };
-            let sampled = sample::message(message, version, random.next());
+            let sampled = sample::message(message, version, random.number());
             let mut body = sampled.bytes.clone();
             if choice > 0 {
                 let mutations = sample::mutations(&sampled);
@@ -96,7 +96,7 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
                     body.clone_from(&mutations[random.below(mutations.len())].bytes);
                 }
             }
-            let input = [&[random.next() as u8][..], &frame(api.key, version, &body)].concat();
+            let input = [&[random.number() as u8][..], &frame(api.key, version, &body)].concat();
             if input.len() > max_size {
                 return fuzzer_mutate(data, size, max_size);
             }

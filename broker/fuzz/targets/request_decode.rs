@@ -42,7 +42,7 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
     let message = &messages[random.below(messages.len())];
     let version =
         message.versions.first + random.below((message.versions.last - message.versions.first + 1) as usize) as i16;
-    let sampled = sample::message(message, version, random.next());
+    let sampled = sample::message(message, version, random.number());
     let mutations = sample::mutations(&sampled);
     let body =
         if mutations.is_empty() { sampled.bytes } else { mutations[random.below(mutations.len())].bytes.clone() };

@@ -151,8 +151,8 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
     let place = random.below(case.files.len());
     match random.below(8) {
         0 => drop(case.files.remove(place)),
-        1 => case.files[place].0 = random.next() as u8,
-        2 => case.files[place].1 = [0, 1, 2, 5, 10, u64::MAX >> 1, random.next() >> 1][random.below(7)],
+        1 => case.files[place].0 = random.number() as u8,
+        2 => case.files[place].1 = [0, 1, 2, 5, 10, u64::MAX >> 1, random.number() >> 1][random.below(7)],
         3 => {
             let length = random.below(case.files[place].2.len() + 1);
             case.files[place].2.truncate(length);
@@ -163,7 +163,7 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
             case.files[other].2.extend(copy.2);
         }
         5 => case.recovery_point = random.below(12) as i64,
-        6 => case.log_start_offset = [0, 1, 3, OFFSET_MAX, random.next() as i64 >> 1][random.below(5)],
+        6 => case.log_start_offset = [0, 1, 3, OFFSET_MAX, random.number() as i64 >> 1][random.below(5)],
         _ => {
             let content = &mut case.files[place].2;
             let before = content.len();
