@@ -14,10 +14,10 @@ mod print;
 mod tests;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::{Error, Incompatibility, Json, Origin, Reference};
+use crate::{Error, Incompatibility, Json, Origin, Reference, json};
 use logical::Logical;
 use print::Style;
 
@@ -26,6 +26,17 @@ pub(crate) struct Schema {
     root: Box<Node>,
     types: Types,
     text: String,
+    /// The names and parts of namespaces in this text that Avro does not allow.
+    pub invalid_names: BTreeSet<String>,
+    /// A type that the text defines although it is defined already.
+    pub redefined: Option<String>,
+    /// What parsing has spent of its budget.
+    pub cost: usize,
+}
+
+/// Estimates the memory of a parsed text.
+pub(crate) fn weight(text: &str) -> usize {
+    3 * json::weight(parse::without_comments(text).as_bytes())
 }
 
 impl Schema {
@@ -64,7 +75,9 @@ struct Types(BTreeMap<Arc<str>, Definition>);
 #[derive(Debug, Clone)]
 struct Definition {
     node: Arc<Node>,
-    /// Whether this is the outermost type of a referenced schema. The text then has only the type's name.
+    /// Whether a reference defines the type. The text then has only the type's name.
+    is_imported: bool,
+    /// Whether this is the outermost type of a referenced schema.
     is_referenced: bool,
 }
 

@@ -82,6 +82,15 @@ impl Json {
         }
     }
 
+    pub(crate) fn for_each_number(&mut self, each: &mut dyn FnMut(&mut String)) {
+        match self {
+            Self::Number(text) => each(text),
+            Self::Array(items) => items.iter_mut().for_each(|item| item.for_each_number(each)),
+            Self::Object(members) => members.iter_mut().for_each(|(_, member)| member.for_each_number(each)),
+            _ => {}
+        }
+    }
+
     fn write(&self, out: &mut fmt::Formatter<'_>, depth: usize) -> fmt::Result {
         let ([open, close], members): ([char; 2], Vec<(Option<&str>, &Self)>) = match self {
             Self::Null => return out.write_str("null"),
@@ -127,6 +136,23 @@ impl From<i64> for Json {
     fn from(number: i64) -> Self {
         Self::Number(number.to_string())
     }
+}
+
+/// Estimates the memory of the parsed form of a text, without parsing it. That can be 40 times the size of the text.
+pub fn weight(text: &[u8]) -> usize {
+    let (mut weight, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in text {
+        weight += match byte {
+            b'\\' if is_in_string && !is_escaped => 0,
+            b'[' | b'{' if !is_in_string => 88,
+            b',' if !is_in_string => 72,
+            b':' if !is_in_string => 56,
+            _ => 1,
+        };
+        is_in_string ^= *byte == b'"' && !is_escaped;
+        is_escaped = *byte == b'\\' && !is_escaped;
+    }
+    weight
 }
 
 /// Escapes what Java's Jackson escapes.
@@ -187,6 +213,7 @@ impl Parser<'_> {
             Some(b'[') => {
                 let mut items = Vec::new();
                 self.list("]", |parser| parser.value(depth + 1).map(|item| items.push(item)))?;
+                items.shrink_to_fit();
                 Ok(Json::Array(items))
             }
             Some(b'{') => self.object(depth),

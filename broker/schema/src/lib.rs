@@ -43,6 +43,15 @@ impl Format {
         }
     }
 
+    /// Estimates the memory of a parsed text, without parsing it. [`Schema::cost`] comes on top.
+    pub fn weight(self, text: &str) -> usize {
+        match self {
+            Self::Avro => avro::weight(text),
+            Self::Protobuf => protobuf::weight(text),
+            Self::Json => json::weight(text.as_bytes()),
+        }
+    }
+
     /// The format with this value of `schemaType`.
     pub fn named(name: &str) -> Option<Self> {
         [Self::Avro, Self::Protobuf, Self::Json].into_iter().find(|format| format.name() == name)
@@ -115,13 +124,50 @@ impl Schema {
         }
     }
 
-    /// The text that a registry stores. All spellings of one schema have the same text, and it parses to that schema.
+    /// The text that a registry stores. It parses to this schema.
     pub fn text(&self, normalize: bool) -> String {
         match &self.0 {
             Parsed::Avro(schema) => schema.text(normalize),
             Parsed::Protobuf(schema) => schema.text(normalize),
             Parsed::Json(schema) => schema.text(normalize),
         }
+    }
+
+    /// A text that all spellings of this schema share, including those that clients print. It is only for comparing.
+    pub fn compared(&self, normalize: bool) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.text(normalize),
+            Parsed::Protobuf(schema) => schema.compared(normalize),
+            Parsed::Json(schema) => schema.compared(normalize),
+        }
+    }
+
+    /// The indexes by which records name the messages of a Protobuf schema, which [`Schema::compared`] leaves out.
+    ///
+    /// The first list is that of a writer that sends this spelling. A stored text may also have records with the second.
+    pub fn message_indexes(&self) -> [Vec<usize>; 2] {
+        if let Parsed::Protobuf(schema) = &self.0 { schema.message_indexes() } else { Default::default() }
+    }
+
+    /// The memory that names and references have taken, beyond [`Format::weight`]. It is at most 32 MiB.
+    pub fn cost(&self) -> usize {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.cost,
+            Parsed::Protobuf(schema) => schema.cost(),
+            Parsed::Json(schema) => schema.cost,
+        }
+    }
+
+    /// The names and parts of namespaces in the text that Avro does not allow.
+    pub fn invalid_names(&self) -> Vec<&str> {
+        let Parsed::Avro(schema) = &self.0 else { return Vec::new() };
+        schema.invalid_names.iter().map(String::as_str).collect()
+    }
+
+    /// Why Java's and Python's clients cannot load the parsed text, although this crate can.
+    pub fn flaw(&self) -> Option<String> {
+        let Parsed::Avro(schema) = &self.0 else { return None };
+        schema.redefined.as_ref().map(|name| format!("it defines the type {name} again"))
     }
 
     /// The FileDescriptorProto of a Protobuf schema, in base64.

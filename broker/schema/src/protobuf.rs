@@ -1,4 +1,4 @@
-//! Protocol Buffers: proto2 and proto3, without groups.
+//! Protocol Buffers: proto2, proto3, and the editions 2023 and 2024.
 //!
 //! `parser` reads a text and `descriptor` a FileDescriptorProto. Both give a `tree::File`, and `link` removes what differs between
 //! them: the spelling of type names, options and defaults. Everything else works on the linked file.
@@ -10,6 +10,7 @@ mod compatibility;
 mod decode;
 mod descriptor;
 mod encode;
+mod features;
 mod lexer;
 mod link;
 mod options;
@@ -30,11 +31,29 @@ use base64::engine::general_purpose::STANDARD;
 pub(crate) use decode::by_numbers;
 
 use crate::{Error, Incompatibility, Json, Origin, Parsed, Reference, TEXT_BYTES_MAX};
+use printer::Purpose;
+use tree::ImportKind;
 use unit::Unit;
 
 /// One `.proto` file with its imports.
 #[derive(Debug)]
 pub(crate) struct Schema(Arc<Unit>);
+
+/// Estimates the memory of the declarations of a text or a descriptor.
+pub(crate) fn weight(text: &str) -> usize {
+    // Five bytes of a descriptor can declare a message.
+    if !text.contains([';', '{']) {
+        return 70 * text.len();
+    }
+    let of_byte = |byte| match byte {
+        b'{' | b'<' => 1300,
+        b';' => 450,
+        b',' | b':' | b'[' => 200,
+        b'.' => 60,
+        _ => 3,
+    };
+    text.bytes().map(of_byte).sum()
+}
 
 impl Schema {
     pub(crate) fn parse(text: &str, references: &[Reference], origin: Origin) -> Result<Self, Error> {
@@ -60,6 +79,8 @@ impl Schema {
             (Some(Parsed::Protobuf(schema)), _) => Ok(Arc::clone(&schema.0)),
             (Some(_), path) => Err(Error(format!("the reference \"{path}\" is not a Protobuf schema"))),
             (None, path) => built_in::file(path)
+                // Clients register no reference for a file that only declares options.
+                .or_else(|| (import.kind == ImportKind::Option).then(built_in::empty))
                 .or_else(|| spare.next())
                 .map(Arc::clone)
                 .ok_or_else(|| Error(format!("the import \"{path}\" is unknown: add a reference with this name"))),
@@ -78,7 +99,20 @@ impl Schema {
     }
 
     pub(crate) fn text(&self, normalize: bool) -> String {
-        printer::print(&self.0.file, normalize)
+        printer::print(&self.0.file, Purpose::Storing, normalize)
+    }
+
+    pub(crate) fn compared(&self, normalize: bool) -> String {
+        printer::print(&self.0.file, Purpose::Comparing, normalize)
+    }
+
+    pub(crate) fn message_indexes(&self) -> [Vec<usize>; 2] {
+        let file = &self.0.file;
+        [file.positions(false), file.positions(!file.has_uncounted_maps)]
+    }
+
+    pub(crate) fn cost(&self) -> usize {
+        self.0.cost
     }
 
     pub(crate) fn serialized(&self) -> String {

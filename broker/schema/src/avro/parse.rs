@@ -21,14 +21,22 @@ const FIELD_KEYS: [&str; 6] = ["type", "name", "doc", "aliases", "default", "ord
 
 pub(super) fn schema(text: &str, references: &[Reference], origin: Origin) -> Result<Schema, String> {
     let json = Json::parse(text).or_else(|_| Json::parse(&without_comments(text))).map_err(|error| error.0)?;
-    let mut parser =
-        Parser { origin, types: Types::default(), own: Vec::new(), awaited: BTreeSet::new(), budget: Budget(BUDGET) };
+    let mut parser = Parser {
+        origin,
+        types: Types::default(),
+        own: Vec::new(),
+        awaited: BTreeSet::new(),
+        invalid_names: BTreeSet::new(),
+        redefined: None,
+        budget: Budget(BUDGET),
+    };
     for reference in references {
         parser.import(reference).map_err(|why| format!("reference {}: {why}", clipped(&reference.name)))?;
     }
     let root = Box::new(parser.node(&json, "")?);
+    drop(json);
 
-    let Parser { types, own, awaited, mut budget, .. } = parser;
+    let Parser { types, own, awaited, invalid_names, redefined, mut budget, .. } = parser;
     if let Some(name) = awaited.iter().find(|name| !types.0.contains_key(name.as_str())) {
         return Err(format!("the type {name} is not defined: define it, or add a reference to its schema"));
     }
@@ -44,7 +52,7 @@ pub(super) fn schema(text: &str, references: &[Reference], origin: Origin) -> Re
         schema(&text, references, Origin::Stored)
             .map_err(|why| format!("the schema is invalid with each type defined at its first use: {why}"))?;
     }
-    Ok(Schema { root, types, text })
+    Ok(Schema { root, types, text, invalid_names, redefined, cost: BUDGET - budget.0 })
 }
 
 struct Parser {
@@ -54,6 +62,8 @@ struct Parser {
     own: Vec<Arc<Node>>,
     /// Names that were used before the end of their definitions.
     awaited: BTreeSet<String>,
+    invalid_names: BTreeSet<String>,
+    redefined: Option<String>,
     budget: Budget,
 }
 
@@ -66,15 +76,16 @@ impl Parser {
             match self.types.0.get(name) {
                 // Of two versions of one referenced type, Confluent's clients take the first.
                 Some(known) if known.is_referenced && is_referenced => {}
-                _ => self.define(Arc::clone(name), &definition.node, is_referenced)?,
+                _ => self
+                    .define(Arc::clone(name), &Definition { is_imported: true, is_referenced, ..definition.clone() })?,
             }
         }
         Ok(())
     }
 
-    fn define(&mut self, name: Arc<str>, node: &Arc<Node>, is_referenced: bool) -> Result<(), String> {
-        let known = self.types.0.entry(name).or_insert_with(|| Definition { node: Arc::clone(node), is_referenced });
-        known.is_referenced |= is_referenced;
+    fn define(&mut self, name: Arc<str>, definition: &Definition) -> Result<(), String> {
+        let (known, node) = (self.types.0.entry(name).or_insert_with(|| definition.clone()), &definition.node);
+        known.is_referenced |= definition.is_referenced;
         if Arc::ptr_eq(&known.node, node) {
             return Ok(());
         }
@@ -153,12 +164,18 @@ impl Parser {
         }
 
         let node = Arc::new(Node { logical: Logical::of(&kind, json), kind, name: name.clone().into(), notes });
-        self.define(name.as_str().into(), &node, false)?;
+        if self.types.0.contains_key(name.as_str()) {
+            self.redefined.get_or_insert_with(|| name.clone());
+        }
+        self.define(
+            name.as_str().into(),
+            &Definition { node: Arc::clone(&node), is_imported: false, is_referenced: false },
+        )?;
         self.own.push(node);
         Ok(Node::new(Kind::Name, name))
     }
 
-    fn enumeration(&self, json: &Json) -> Result<Kind, String> {
+    fn enumeration(&mut self, json: &Json) -> Result<Kind, String> {
         let symbols = strings(member(json, "symbols")?).ok_or("\"symbols\" must be an array of strings")?;
         symbols.iter().try_for_each(|symbol| self.check_name(symbol))?;
         check_unique("it", symbols.iter().map(String::as_str))?;
@@ -214,11 +231,15 @@ impl Parser {
         Ok(name)
     }
 
-    fn check_name(&self, name: &str) -> Result<(), String> {
+    fn check_name(&mut self, name: &str) -> Result<(), String> {
         check_length(name)?;
         let is_valid = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
             && name.chars().all(|char| char.len_utf16() == 1 && char.is_alphanumeric() || char == '_');
-        if is_valid || matches!(self.origin, Origin::NewWithAnyNames | Origin::Stored) {
+        if is_valid {
+            return Ok(());
+        }
+        if matches!(self.origin, Origin::NewWithAnyNames | Origin::Stored) {
+            self.invalid_names.insert(name.to_owned());
             return Ok(());
         }
         Err(format!("the name {:?} is invalid: use letters, digits and _, and no digit first", clipped(name)))
@@ -340,7 +361,7 @@ fn fits(default: &Json, node: &Node, types: &Types, budget: &mut Budget, depth: 
 }
 
 /// Puts spaces in the place of comments, so that an error keeps its position.
-fn without_comments(text: &str) -> String {
+pub(super) fn without_comments(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let (mut rest, mut is_in_string) = (text, false);
     while let Some(first) = rest.chars().next() {

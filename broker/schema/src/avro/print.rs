@@ -54,7 +54,7 @@ impl<'a> Printer<'a> {
         }
         match &node.kind {
             Kind::Name => match self.types.0.get(&*node.name) {
-                Some(known) if !known.is_referenced && self.printed.insert(&node.name) => {
+                Some(known) if !known.is_imported && self.printed.insert(&node.name) => {
                     self.node(&known.node, namespace, depth + 1)?;
                 }
                 _ => self.json("", &relative(&node.name, namespace).into()),

@@ -139,7 +139,9 @@ fn deep_and_exponential_schemas_take_bounded_work() {
     backwards.reverse();
     let long = schema(&format!("[{}]", backwards.join(",")));
     let start = Schema::parse("\"R0\"", &[reference(&long.text(false), &[])], Origin::New);
-    assert!(start.unwrap_err().0.contains("nested too deeply"));
+    let start = start.unwrap();
+    assert_eq!(start.text(false), "\"R0\"");
+    assert!(start.decode(&[0]).is_err());
     let last = backwards.iter().fold(Vec::new(), |references, text| vec![reference(text, &references)]);
     assert_eq!(last[0].schema.problems_reading(&last[0].schema, false)[0].rule, "TOO_COMPLEX");
 }

@@ -36,7 +36,7 @@ pub(super) struct Documents<'a> {
     bases: BTreeMap<*const Json, Rc<str>>,
     /// The members of the objects that a JSON pointer has passed.
     members: BTreeMap<*const Json, BTreeMap<&'a str, &'a Json>>,
-    bytes: usize,
+    pub(super) bytes: usize,
 }
 
 pub(super) const REF_KEYWORDS: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
@@ -143,10 +143,14 @@ impl<'a> Documents<'a> {
         let text = |keyword| place.value.get(keyword).and_then(Json::as_str);
         let id = text(if self.draft(place) == Draft::Four { "id" } else { "$id" });
         let (address, fragment) = split(id.unwrap_or_default());
-        let base = if address.is_empty() { Rc::clone(base) } else { join(base, address).into() };
+        let own: Rc<str> = if address.is_empty() { Rc::clone(base) } else { join(base, address).into() };
         if !address.is_empty() {
-            self.name(place.document, base.to_string(), place)?;
+            self.name(place.document, own.to_string(), place)?;
         }
+        // Before 2019-09, an `$id` beside a `$ref` has no effect. At the root, its authors mean it as the document's address.
+        let is_root = std::ptr::eq(place.value, self.roots[place.document].0);
+        let is_ignored = self.draft(place) != Draft::Later && text("$ref").is_some() && !is_root;
+        let base = if is_ignored { Rc::clone(base) } else { own };
         for anchor in [Some(fragment), text("$anchor"), text("$dynamicAnchor")].into_iter().flatten() {
             if !anchor.is_empty() && !anchor.starts_with('/') {
                 self.name(place.document, format!("{base}#{anchor}"), place)?;

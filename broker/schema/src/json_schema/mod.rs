@@ -13,6 +13,7 @@ mod tests;
 mod validate;
 
 use crate::{Error, Incompatibility, Json, Origin, Reference};
+use decimal::Decimal;
 use rule::{Node, ROOT};
 use validate::Validator;
 
@@ -22,13 +23,15 @@ pub(crate) struct Schema {
     references: Vec<Reference>,
     /// Includes the parts of the references that the document uses.
     nodes: Vec<Node>,
+    /// What parsing has spent of its budget.
+    pub cost: usize,
 }
 
 impl Schema {
     pub(crate) fn parse(text: &str, references: &[Reference], origin: Origin) -> Result<Self, Error> {
         let document = Json::parse(text)?;
-        let nodes = parse::nodes(&document, references, origin)?;
-        Ok(Self { document, references: references.to_vec(), nodes })
+        let (nodes, cost) = parse::nodes(&document, references, origin)?;
+        Ok(Self { document, references: references.to_vec(), nodes, cost })
     }
 
     pub(crate) fn text(&self, normalize: bool) -> String {
@@ -38,6 +41,20 @@ impl Schema {
         let mut sorted = self.document.clone();
         sorted.sort();
         sorted.to_string()
+    }
+
+    /// Gives each number one spelling, because clients print numbers in their own ways.
+    pub(crate) fn compared(&self, normalize: bool) -> String {
+        let mut document = self.document.clone();
+        if normalize {
+            document.sort();
+        }
+        document.for_each_number(&mut |text| {
+            let is_integer = !text.contains(['.', 'e', 'E']);
+            let rounded = text.parse::<f64>().ok().filter(|number| !is_integer && number.is_finite());
+            *text = Decimal::new(&rounded.map_or_else(|| text.clone(), |number| format!("{number:e}"))).to_string();
+        });
+        document.to_string()
     }
 
     pub(crate) fn problems_reading(&self, writer: &Self, is_lenient: bool) -> Vec<Incompatibility> {

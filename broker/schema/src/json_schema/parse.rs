@@ -18,7 +18,8 @@ const NUMBER_BYTES_MAX: usize = 400;
 const APPLICATORS: [&str; 8] =
     ["$ref", "$dynamicRef", "$recursiveRef", "allOf", "anyOf", "oneOf", "if", "dependentSchemas"];
 
-pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Result<Vec<Node>, Error> {
+/// Returns the nodes, and what they have cost.
+pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Result<(Vec<Node>, usize), Error> {
     let mut parser = Parser {
         documents: Documents::new(root, references)?,
         nodes: vec![Vec::new(), vec![Rule::Type(0)]],
@@ -52,7 +53,7 @@ pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Re
     if origin != Origin::Stored && (0..used).any(is_endless) {
         return Err(Error(format!("a $ref leads in a circle, or through more than {DEPTH_MAX} others")));
     }
-    Ok(nodes)
+    Ok((nodes, parser.documents.bytes))
 }
 
 struct Parser<'a> {

@@ -160,17 +160,9 @@ pub(super) fn type_names(types: Types) -> String {
 
 /// A text that equal values share, whatever the order of their keys and the spelling of their numbers.
 pub(super) fn key(value: &Json) -> String {
-    fn respell(value: &mut Json) {
-        match value {
-            Json::Number(text) => *text = Decimal::new(text).to_string(),
-            Json::Array(items) => items.iter_mut().for_each(respell),
-            Json::Object(members) => members.iter_mut().map(|(_, member)| member).for_each(respell),
-            _ => {}
-        }
-    }
     let mut value = value.clone();
     value.sort();
-    respell(&mut value);
+    value.for_each_number(&mut |text| *text = Decimal::new(text).to_string());
     value.to_string()
 }
 

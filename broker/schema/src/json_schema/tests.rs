@@ -281,3 +281,18 @@ fn a_damaged_schema_causes_no_panic() {
         _ = stored.encode(&Json::parse(&text).unwrap(), None);
     }
 }
+
+#[test]
+fn an_id_beside_a_ref_changes_the_base_only_since_2019() {
+    for (draft, accepted) in [("draft-07", "1"), ("draft/2019-09", "\"a\"")] {
+        let text = format!(
+            r#"{{"$schema": "https://json-schema.org/{draft}/schema", "$id": "http://shop.test/base/",
+            "definitions": {{"outer": {{"$id": "http://shop.test/a.json", "type": "string"}}, "inner": {{"$id": "a.json", "type": "number"}}}},
+            "allOf": [{{"$id": "http://shop.test/", "$ref": "a.json"}}]}}"#
+        );
+        let schema = Schema::parse(Format::Json, &text, &[], Origin::New).unwrap();
+        for value in ["1", "\"a\""] {
+            assert_eq!(schema.encode(&Json::parse(value).unwrap(), None).is_ok(), value == accepted, "{draft} {value}");
+        }
+    }
+}

@@ -12,8 +12,13 @@ pub(super) enum Raw<'a> {
     Varint(u64),
     Fixed64(u64),
     Bytes(&'a [u8]),
+    /// The fields between a start tag and an end tag.
+    Group(&'a [u8]),
     Fixed32(u32),
 }
+
+const GROUP_START: u8 = 3;
+const GROUP_END: u8 = 4;
 
 impl<'a> Raw<'a> {
     pub(super) fn wire_type(self) -> u8 {
@@ -21,13 +26,14 @@ impl<'a> Raw<'a> {
             Self::Varint(_) => 0,
             Self::Fixed64(_) => 1,
             Self::Bytes(_) => 2,
+            Self::Group(_) => GROUP_START,
             Self::Fixed32(_) => 5,
         }
     }
 
     /// Empty for a number.
     pub(super) fn bytes(self) -> &'a [u8] {
-        if let Self::Bytes(bytes) = self { bytes } else { &[] }
+        if let Self::Bytes(bytes) | Self::Group(bytes) = self { bytes } else { &[] }
     }
 
     /// Zero for bytes.
@@ -35,7 +41,7 @@ impl<'a> Raw<'a> {
         match self {
             Self::Varint(bits) | Self::Fixed64(bits) => bits,
             Self::Fixed32(bits) => bits.into(),
-            Self::Bytes(_) => 0,
+            Self::Bytes(_) | Self::Group(_) => 0,
         }
     }
 
@@ -69,6 +75,7 @@ impl<'a> Raw<'a> {
             }
             Self::Fixed64(bits) => out.extend(bits.to_le_bytes()),
             Self::Fixed32(bits) => out.extend(bits.to_le_bytes()),
+            Self::Group(bytes) => out.extend_from_slice(bytes),
             Self::Bytes(bytes) => {
                 Self::Varint(bytes.len() as u64).put(out);
                 out.extend_from_slice(bytes);
@@ -77,16 +84,39 @@ impl<'a> Raw<'a> {
     }
 
     pub(super) fn put_field(self, number: i32, out: &mut Vec<u8>) {
-        Self::Varint((number as u64) << 3 | u64::from(self.wire_type())).put(out);
+        let tag = |wire_type: u8| Self::Varint((number as u64) << 3 | u64::from(wire_type));
+        tag(self.wire_type()).put(out);
         self.put(out);
+        if let Self::Group(_) = self {
+            tag(GROUP_END).put(out);
+        }
     }
 }
 
 /// Takes the next field's number and value.
 pub(super) fn take_field<'a>(bytes: &mut &'a [u8]) -> Result<(i32, Raw<'a>), Error> {
+    let (number, wire_type) = take_tag(bytes)?;
+    if wire_type != GROUP_START {
+        return Ok((number, Raw::take(bytes, wire_type)?));
+    }
+    let (start, mut depth) = (*bytes, 0_usize);
+    loop {
+        let length = start.len() - bytes.len();
+        match take_tag(bytes)? {
+            (_, GROUP_START) => depth += 1,
+            (_, GROUP_END) if depth > 0 => depth -= 1,
+            (end, GROUP_END) if end == number => return Ok((number, Raw::Group(&start[..length]))),
+            (_, GROUP_END) => return Err(Error("a group ends with another number".to_owned())),
+            (_, wire_type) => _ = Raw::take(bytes, wire_type)?,
+        }
+    }
+}
+
+/// Takes a field's number and wire type.
+fn take_tag(bytes: &mut &[u8]) -> Result<(i32, u8), Error> {
     let tag = u32::try_from(varint(bytes)?).ok().filter(|tag| *tag >= 8);
     let tag = tag.ok_or_else(|| Error("the data has an invalid field number".to_owned()))?;
-    Ok(((tag >> 3) as i32, Raw::take(bytes, tag as u8 & 7)?))
+    Ok(((tag >> 3) as i32, tag as u8 & 7))
 }
 
 pub(super) fn varint(bytes: &mut &[u8]) -> Result<u64, Error> {

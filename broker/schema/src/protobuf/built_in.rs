@@ -1,7 +1,7 @@
 //! The files that clients import without registering them. Each is parsed at its first use.
 //!
-//! `built_in.txt` has their declarations, each file behind a line `# PATH`. They have no options, and lack what only editions
-//! use. `MessageOptions` also lacks `map_entry`, which is part of the tree instead.
+//! `built_in.txt` has their declarations, each file behind a line `# PATH`. They have no options.
+//! `MessageOptions` lacks `map_entry`, which is part of the tree instead.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -25,9 +25,17 @@ pub(super) fn file(path: &str) -> Option<&'static Arc<Unit>> {
     }))
 }
 
+/// A file without declarations.
+pub(super) fn empty() -> &'static Arc<Unit> {
+    static EMPTY: LazyLock<Arc<Unit>> = LazyLock::new(|| {
+        Arc::new(parser::parse("").and_then(|file| link::link(file, Vec::new())).expect("an empty file is valid"))
+    });
+    &EMPTY
+}
+
 #[test]
 fn every_built_in_file_is_valid() {
-    assert_eq!(FILES.len(), 32);
+    assert_eq!(FILES.len(), 35);
     for path in FILES.keys() {
         let unit = file(path).unwrap();
         assert!(unit.file.imports.iter().all(|import| FILES.contains_key(&*import.path)), "{path}");

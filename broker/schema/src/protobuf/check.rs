@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::tree::{Enum, Field, File, Label, Message, NUMBER_MAX, Range, Reserved, join};
+use super::features;
+use super::tree::{Enum, Field, File, Label, Message, NUMBER_MAX, Options, Presence, Range, Reserved, join};
 use crate::Error;
 
 pub(super) fn check(file: &File) -> Result<(), Error> {
     for message in &file.messages {
         let about = |(name, what): Fault<'_>| Error(format!("{} {what}", join(&message.full_name, name)));
+        check_features(file, "option", &message.options).map_err(about)?;
         check_message(file, message).map_err(about)?;
         for declared in &message.enums {
             check_enum(file, declared).map_err(about)?;
@@ -56,16 +58,46 @@ fn check_message<'a>(file: &'a File, message: &'a Message) -> Result<(), Fault<'
 fn check_field<'a>(file: &File, field: &'a Field) -> Result<(), Fault<'a>> {
     let name = &field.name;
     require(!(19_000..20_000).contains(&field.number), name, "has a number of 19000 to 19999, which Protobuf keeps")?;
-    require(!file.is_proto3 || field.label != Label::Required, name, "cannot be required in proto3")?;
-    let may_have_default = !file.is_proto3 && !field.is_repeated();
-    require(field.default.is_none() || may_have_default, name, "cannot have a default: it is repeated or in proto3")
+    require(!file.is_proto3() || field.label != Label::Required, name, "cannot be required in proto3")?;
+    let may_have_default = !file.is_proto3() && !field.is_repeated() && field.features.presence != Presence::Implicit;
+    require(
+        field.default.is_none() || may_have_default,
+        name,
+        "cannot have a default: it is repeated, implicit or in proto3",
+    )?;
+    if file.has_edition() {
+        require(
+            field.options.flag("packed").is_none(),
+            name,
+            "needs features.repeated_field_encoding in place of packed",
+        )?;
+        let is_single = !field.is_repeated() && field.oneof.is_none();
+        require(
+            is_single || !features::sets_presence(&field.options),
+            name,
+            "cannot choose its presence: it is repeated or in a oneof",
+        )?;
+    }
+    check_features(file, name, &field.options)
+}
+
+/// Refuses a misspelled feature, because it would leave the encoding at its default.
+fn check_features<'a>(file: &File, name: &'a str, options: &Options) -> Result<(), Fault<'a>> {
+    let unknown = options.list.iter().find(|(path, value)| file.has_edition() && features::is_unknown(path, value));
+    unknown
+        .map_or(Ok(()), |(path, value)| Err((name, format!("has {} = {value}, which is no feature", path.join(".")))))
 }
 
 fn check_enum<'a>(file: &File, declared: &'a Enum) -> Result<(), Fault<'a>> {
     let first = declared.values.first();
     require(first.is_some(), &declared.name, "needs at least one value")?;
     let is_zero = first.is_some_and(|value| value.number == 0);
-    require(is_zero || !file.is_proto3, &declared.name, "must begin with the value 0 in proto3")?;
+    require(
+        is_zero || !features::is_open(file, declared),
+        &declared.name,
+        "must begin with the value 0, because it is open",
+    )?;
+    check_features(file, &declared.name, &declared.options)?;
 
     let numbered: Vec<_> = declared.values.iter().map(|value| (&*value.name, value.number)).collect();
     check_reserved(&numbered, declared.reserved.ranges.clone(), &declared.reserved)?;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 
 use super::binary::Kind;
-use super::tree::{Field, Label, Message, join};
+use super::tree::{Field, Message, join};
 use super::unit::{Budget, Member, Type, Unit, VALUE_COST};
 use crate::Incompatibility;
 
@@ -81,7 +81,7 @@ impl<'a> Comparison<'a> {
             }
         }
         for (number, pair) in pairs {
-            match pair.map(|member| member.filter(|member| member.field.label == Label::Required)) {
+            match pair.map(|member| member.filter(|member| member.field.is_required())) {
                 [Some(ours), None] => self.report("REQUIRED_FIELD_ADDED", scope, ours.name, |path| {
                     format!("the reader requires {path} (number {number}), and the writer may leave it out: give both the same label, and make a new field optional")
                 }),
@@ -98,6 +98,9 @@ impl<'a> Comparison<'a> {
 
     fn types(&mut self, scope: &str, ours: Member<'a>, theirs: Member<'a>) {
         let rule = match (ours.message(), theirs.message()) {
+            (Some(_), Some(_)) if ours.field.features.is_delimited != theirs.field.features.is_delimited => {
+                "FIELD_KIND_CHANGED"
+            }
             (Some(one), Some(other)) => {
                 // The name of a map's entry message derives from the field's name, so it may differ.
                 let is_map = one.message.is_map_entry || other.message.is_map_entry;
@@ -173,5 +176,6 @@ fn wire_group(kind: Kind) -> Kind {
 
 fn type_of(field: &Field) -> String {
     let name = field.kind.name().unwrap_or(&field.type_name.full);
-    if field.is_repeated() { format!("repeated {name}") } else { name.to_owned() }
+    let label = if field.is_repeated() { "repeated " } else { "" };
+    format!("{label}{}{name}", if field.features.is_delimited { "delimited " } else { "" })
 }

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::binary::{Kind, Raw, take_field, varint};
-use super::tree::NESTING_MAX;
+use super::tree::{Message, NESTING_MAX};
 use super::unit::{Budget, Context, Member, Type, Unit, VALUE_COST, within};
 use super::well_known;
 use crate::{Error, Json, json};
@@ -27,17 +27,32 @@ pub(super) fn decode(unit: &Unit, payload: &[u8]) -> Result<Json, Error> {
 
 fn indexed(unit: &Unit, mut payload: &[u8]) -> Result<Json, Error> {
     let indexes = indexes(&mut payload).ok_or_else(|| Error("the record has invalid message indexes".to_owned()))?;
-    // A serializer that has only the text may not count map entry messages in its indexes.
-    let select = |counts_entries: bool| {
+    let select = |is_counted: &dyn Fn(&Message) -> bool| {
         let step = |outer: Type<'_>, position: &usize| {
             let nested = outer.message.nested.iter().map(|index| unit.message(*index));
-            nested.filter(|inner| counts_entries || !inner.message.is_map_entry).nth(*position)
+            nested.filter(|inner| is_counted(inner.message)).nth(*position)
         };
         indexes.iter().try_fold(unit.message(0), step).filter(|of| !of.message.is_map_entry)
     };
-    let of = select(true).or_else(|| select(false));
-    let of = of.ok_or_else(|| Error(format!("the schema has no message with the indexes {indexes:?}")))?;
-    message(&Context { units: unit.units().collect(), budget: &Budget::new() }, of, &[Raw::Bytes(payload)], 0)
+    // A serializer that has only the text does not count the entries of `map<K, V>`, and generated code does.
+    let mut readings = [select(&|_| true), select(&|inner| !inner.is_shorthand)];
+    if unit.file.has_uncounted_maps {
+        readings.reverse();
+    }
+    let mut readings = readings.into_iter().flatten();
+    let likely = readings.next().or_else(|| select(&|inner| !inner.is_map_entry));
+    let likely = likely.ok_or_else(|| Error(format!("the schema has no message with the indexes {indexes:?}")))?;
+
+    let read =
+        |of| message(&Context { units: unit.units().collect(), budget: &Budget::new() }, of, &[Raw::Bytes(payload)], 0);
+    let fits = |json: &Json| {
+        let mut names = json.as_object().unwrap_or_default().iter().map(|(name, _)| name);
+        !names.any(|name| name.starts_with(|first: char| first.is_ascii_digit()))
+    };
+    let decoded = read(likely);
+    let other =
+        readings.find(|other| !std::ptr::eq(other.message, likely.message) && !decoded.as_ref().is_ok_and(fits));
+    other.and_then(|other| read(other).ok()).filter(fits).map_or(decoded, Ok)
 }
 
 /// Decodes without a schema, if the payload is a message with at least one field.
@@ -62,6 +77,12 @@ fn message<'a>(context: &Context<'a>, of: Type<'a>, parts: &[Raw<'_>], depth: us
         return Err(Error("the record is nested too deeply".to_owned()));
     }
     let (known, unknown) = context.split(of, parts)?;
+    if let [(_, url), (_, value)] = &known[..]
+        && of.message.full_name == well_known::ANY
+        && let Some(any) = any(context, url, value, depth)
+    {
+        return Ok(any);
+    }
     let mut members = Vec::new();
     for (member, mut found) in known {
         if found.is_empty() && !member.field.is_repeated() {
@@ -77,6 +98,19 @@ fn message<'a>(context: &Context<'a>, of: Type<'a>, parts: &[Raw<'_>], depth: us
     members.extend(guessed_members(unknown, context.budget, depth));
     context.budget.spend(0)?;
     Ok(well_known::readable(&of.message.full_name, members))
+}
+
+/// The content of an `Any` beside its URL. `None` if the schema lacks that message, or the content does not fit it.
+fn any(context: &Context<'_>, url: &[Raw<'_>], value: &[Raw<'_>], depth: usize) -> Option<Json> {
+    let url = str::from_utf8(url.last()?.bytes()).ok()?;
+    context.budget.spend(url.len()).ok()?;
+    let of = context.message_at(url).ok()??;
+    let mut members = vec![(well_known::TYPE_URL.to_owned(), url.into())];
+    match message(context, of, &value[value.len().saturating_sub(1)..], depth + 1).ok()? {
+        Json::Object(fields) if !well_known::has_readable_form(&of.message.full_name) => members.extend(fields),
+        readable => members.push(("value".to_owned(), readable)),
+    }
+    Some(Json::Object(members))
 }
 
 fn field<'a>(context: &Context<'a>, member: Member<'a>, found: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
@@ -152,6 +186,7 @@ fn guessed(raw: Raw<'_>, budget: &Budget, depth: usize) -> Option<Json> {
         Raw::Varint(_) => number(Kind::Int64.show(raw)),
         Raw::Fixed64(bits) => float_or(f64::from_bits(bits), Kind::Double, Kind::Sfixed64),
         Raw::Fixed32(bits) => float_or(f32::from_bits(bits).into(), Kind::Float, Kind::Sfixed32),
+        Raw::Group(bytes) => numbered(bytes, budget, depth + 1).unwrap_or_else(|| Json::String(STANDARD.encode(bytes))),
         Raw::Bytes(bytes) => {
             let is_text = |text: &&str| !text.contains(|char: char| char.is_control() && !char.is_ascii_whitespace());
             let text = str::from_utf8(bytes).ok().filter(is_text);

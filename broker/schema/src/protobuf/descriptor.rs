@@ -1,17 +1,20 @@
-//! Reads and writes a FileDescriptorProto. The field numbers are those of `google/protobuf/descriptor.proto` in `built_in.txt`.
+//! Reads a FileDescriptorProto. The field numbers are those of `google/protobuf/descriptor.proto` in `built_in.txt`.
 //!
 //! The file's name and its comments are dropped. Names are checked, because the printer puts them into a text.
+
+mod write;
 
 use std::collections::BTreeSet;
 
 use super::binary::{Kind, Raw, SCALARS, take_field, varint};
-use super::lexer::{escape, is_identifier, unescape};
-use super::parser::{NO_EDITIONS, NO_GROUPS};
+use super::lexer::{is_identifier, unescape};
+use super::parser::{GROUP_OUTSIDE_PROTO2, UNKNOWN_EDITION};
 use super::tree::{
     Enum, EnumValue, Field, File, Import, ImportKind, Label, Literal, Message, Method, NAME_BYTES_MAX, NESTING_MAX,
-    Oneof, Options, Range, Reserved, Service, TypeName, json_name,
+    Oneof, Options, Range, Reserved, Service, Syntax, TypeName, Visibility,
 };
 use crate::Error;
+pub(super) use write::write;
 
 /// The field numbers of nested messages, enums, extensions and options.
 type Layout = [i32; 4];
@@ -19,22 +22,31 @@ const IN_FILE: Layout = [4, 5, 7, 8];
 const IN_MESSAGE: Layout = [3, 4, 6, 7];
 /// The field of `MessageOptions`.
 const MAP_ENTRY: i32 = 7;
+/// The type of a field.
+const GROUP: i32 = 10;
 const IMPORT_KINDS: [(i32, ImportKind); 2] = [(10, ImportKind::Public), (11, ImportKind::Weak)];
 
 pub(super) fn read(bytes: &[u8]) -> Result<File, Error> {
     let source = Source::new(bytes)?;
-    let is_proto3 = match source.text(12)? {
-        "proto3" => true,
-        "proto2" | "" => false,
-        _ => return Err(Error(NO_EDITIONS.to_owned())),
+    let syntax = match source.text(12)? {
+        "proto3" => Syntax::Proto3,
+        "proto2" | "" => Syntax::Proto2,
+        "editions" => {
+            let edition = Syntax::EDITIONS.into_iter().find(|(.., number)| *number == source.integer(14));
+            edition.ok_or_else(|| Error(UNKNOWN_EDITION.to_owned()))?.0
+        }
+        _ => return Err(invalid("syntax")),
     };
-    let mut file = File { is_proto3, ..File::default() };
+    let mut file = File { syntax, ..File::default() };
 
     file.imports = source.texts(3)?.into_iter().map(|path| Import { kind: ImportKind::Plain, path }).collect();
     for (number, kind) in IMPORT_KINDS {
         for index in source.integers(number)? {
             file.imports.get_mut(index as usize).ok_or_else(|| invalid("index of an import"))?.kind = kind;
         }
+    }
+    if syntax == Syntax::Edition2024 {
+        file.imports.extend(source.texts(15)?.into_iter().map(|path| Import { kind: ImportKind::Option, path }));
     }
 
     let package = source.text(2)?;
@@ -65,11 +77,11 @@ fn read_scope(file: &mut File, mut message: Message, source: &Source<'_>, depth:
     message.options = source.options(options);
     message.is_map_entry = depth > 0 && Source::new(&message.options.bytes)?.is_set(MAP_ENTRY);
     for declared in source.children(enums) {
-        message.enums.push(read_enum(&declared?)?);
+        message.enums.push(read_enum(&declared?, file.syntax)?);
     }
     for extension in source.children(extensions) {
         let extension = extension?;
-        let field = read_field(&extension, file.is_proto3)?;
+        let field = read_field(&extension, file.syntax)?;
         if field.oneof.is_some() {
             return Err(invalid("oneof"));
         }
@@ -81,14 +93,14 @@ fn read_scope(file: &mut File, mut message: Message, source: &Source<'_>, depth:
     for child in source.children(nested) {
         let (child, index) = (child?, file.messages.len());
         file.messages[scope].nested.push(index);
-        read_scope(file, read_message(&child, file.is_proto3)?, &child, depth + 1)?;
+        read_scope(file, read_message(&child, file.syntax)?, &child, depth + 1)?;
     }
     Ok(())
 }
 
-fn read_message(source: &Source<'_>, is_proto3: bool) -> Result<Message, Error> {
-    let mut message = Message { name: source.name()?, ..Message::default() };
-    message.fields = source.children(2).map(|field| read_field(&field?, is_proto3)).collect::<Result<_, _>>()?;
+fn read_message(source: &Source<'_>, syntax: Syntax) -> Result<Message, Error> {
+    let mut message = Message { name: source.name()?, visibility: source.visibility(11, syntax), ..Message::default() };
+    message.fields = source.children(2).map(|field| read_field(&field?, syntax)).collect::<Result<_, _>>()?;
     message.extension_ranges = source.ranges(5, 1)?;
     message.reserved = Reserved { ranges: source.ranges(9, 1)?, names: source.texts(10)? };
 
@@ -108,22 +120,26 @@ fn read_message(source: &Source<'_>, is_proto3: bool) -> Result<Message, Error> 
     Ok(message)
 }
 
-fn read_field(source: &Source<'_>, is_proto3: bool) -> Result<Field, Error> {
+fn read_field(source: &Source<'_>, syntax: Syntax) -> Result<Field, Error> {
     let mut field =
         Field { name: source.name()?, number: source.integer(3), options: source.options(8), ..Field::default() };
     match SCALARS.iter().find(|(kind, _)| *kind as i32 == source.integer(5)) {
         Some((kind, _)) => field.kind = *kind,
-        None if source.integer(5) == 10 => return Err(Error(NO_GROUPS.to_owned())),
         None => field.type_name = source.type_name(6)?,
     }
+    field.is_group = source.integer(5) == GROUP;
+    if field.is_group && syntax != Syntax::Proto2 {
+        return Err(Error(GROUP_OUTSIDE_PROTO2.to_owned()));
+    }
 
-    let is_optional = is_proto3 && source.is_set(17);
+    let is_optional = syntax == Syntax::Proto3 && source.is_set(17);
     field.oneof = source.last(9).filter(|_| !is_optional).map(|index| index.bits() as usize);
     field.label = match source.integer(4) {
         2 | 3 if field.oneof.is_some() => return Err(invalid("label in a oneof")),
+        2 if syntax.edition().is_some() => return Err(invalid("label in an edition")),
         2 => Label::Required,
         3 => Label::Repeated,
-        _ if is_optional || (!is_proto3 && field.oneof.is_none()) => Label::Optional,
+        _ if is_optional || (syntax == Syntax::Proto2 && field.oneof.is_none()) => Label::Optional,
         _ => Label::Absent,
     };
 
@@ -140,7 +156,7 @@ fn read_field(source: &Source<'_>, is_proto3: bool) -> Result<Field, Error> {
     Ok(field)
 }
 
-fn read_enum(source: &Source<'_>) -> Result<Enum, Error> {
+fn read_enum(source: &Source<'_>, syntax: Syntax) -> Result<Enum, Error> {
     let values = source.children(2).map(|value| {
         let value = value?;
         let name = value.name()?;
@@ -150,7 +166,8 @@ fn read_enum(source: &Source<'_>) -> Result<Enum, Error> {
         Ok(EnumValue { name, number: value.integer(2), options: value.options(3) })
     });
     let reserved = Reserved { ranges: source.ranges(4, 0)?, names: source.texts(5)? };
-    Ok(Enum { name: source.name()?, values: values.collect::<Result<_, _>>()?, reserved, options: source.options(3) })
+    let (values, visibility) = (values.collect::<Result<_, _>>()?, source.visibility(6, syntax));
+    Ok(Enum { name: source.name()?, values, visibility, reserved, options: source.options(3) })
 }
 
 fn invalid(what: &str) -> Error {
@@ -183,6 +200,11 @@ impl<'a> Source<'a> {
 
     fn is_set(&self, number: i32) -> bool {
         self.integer(number) != 0
+    }
+
+    fn visibility(&self, number: i32, syntax: Syntax) -> Visibility {
+        let mut known = [Visibility::Local, Visibility::Export].into_iter().filter(|_| syntax == Syntax::Edition2024);
+        known.find(|visibility| *visibility as i32 == self.integer(number)).unwrap_or_default()
     }
 
     fn integers(&self, number: i32) -> Result<Vec<u64>, Error> {
@@ -227,177 +249,5 @@ impl<'a> Source<'a> {
     fn ranges(&self, number: i32, beyond: i32) -> Result<Vec<Range>, Error> {
         let range = |range: Self| (range.integer(1), range.integer(2).saturating_sub(beyond));
         self.children(number).map(|child| child.map(range)).collect()
-    }
-}
-
-/// Writes what `protoc` writes for a linked file.
-pub(super) fn write(file: &File) -> Vec<u8> {
-    let mut out = Sink::named("default");
-    out.bytes_unless_empty(2, file.package().as_bytes());
-    for (index, import) in file.imports.iter().enumerate() {
-        out.bytes(3, import.path.as_bytes());
-        if let Some((number, _)) = IMPORT_KINDS.iter().find(|(_, kind)| *kind == import.kind) {
-            out.integer(*number, index as i32);
-        }
-    }
-    write_scope(&mut out, file, &file.messages[0], IN_FILE);
-
-    for service in &file.services {
-        let mut child = Sink::named(&service.name);
-        for method in &service.methods {
-            let mut item = Sink::named(&method.name);
-            for ((name, is_stream), number) in method.types.iter().zip([2, 3]) {
-                item.type_name(number, name);
-                if *is_stream {
-                    item.integer(number + 3, 1);
-                }
-            }
-            item.bytes_unless_empty(4, &method.options.bytes);
-            child.bytes(2, &item.0);
-        }
-        child.bytes_unless_empty(3, &service.options.bytes);
-        out.bytes(6, &child.0);
-    }
-    if file.is_proto3 {
-        out.bytes(12, b"proto3");
-    }
-    out.0
-}
-
-fn write_scope(out: &mut Sink, file: &File, message: &Message, [nested, enums, extensions, options]: Layout) {
-    for index in &message.nested {
-        out.bytes(nested, &write_message(file, &file.messages[*index]).0);
-    }
-    for declared in &message.enums {
-        let mut child = Sink::named(&declared.name);
-        for value in &declared.values {
-            let mut item = Sink::named(&value.name);
-            item.integer(2, value.number);
-            item.bytes_unless_empty(3, &value.options.bytes);
-            child.bytes(2, &item.0);
-        }
-        child.bytes_unless_empty(3, &declared.options.bytes);
-        child.reserved(4, &declared.reserved, 0);
-        out.bytes(enums, &child.0);
-    }
-    for field in &message.extensions {
-        out.bytes(extensions, &write_field(file, field, None).0);
-    }
-    let mut all_options = Sink(message.options.bytes.clone());
-    if message.is_map_entry {
-        all_options.integer(MAP_ENTRY, 1);
-    }
-    out.bytes_unless_empty(options, &all_options.0);
-}
-
-fn write_message(file: &File, message: &Message) -> Sink {
-    let mut out = Sink::named(&message.name);
-    for oneof in &message.oneofs {
-        let mut child = Sink::named(&oneof.name);
-        child.bytes_unless_empty(2, &oneof.options.bytes);
-        out.bytes(8, &child.0);
-    }
-
-    let names = message.fields.iter().map(|field| &field.name).chain(message.oneofs.iter().map(|oneof| &oneof.name));
-    let mut names: BTreeSet<String> = names.cloned().collect();
-    let mut oneof_count = message.oneofs.len();
-    for field in &message.fields {
-        let mut oneof = field.oneof;
-        // An optional field of proto3 is alone in a oneof with a free name.
-        if file.is_proto3 && field.label == Label::Optional {
-            let mut name = format!("_{}", field.name.strip_prefix('_').unwrap_or(&field.name));
-            for attempt in 0.. {
-                if names.insert(name.clone()) {
-                    break;
-                }
-                name = if attempt < 3 { format!("X{name}") } else { format!("{name}_{oneof_count}") };
-            }
-            out.bytes(8, &Sink::named(&name).0);
-            oneof = Some(oneof_count);
-            oneof_count += 1;
-        }
-        out.bytes(2, &write_field(file, field, oneof).0);
-    }
-
-    write_scope(&mut out, file, message, IN_MESSAGE);
-    out.ranges(5, &message.extension_ranges, 1);
-    out.reserved(9, &message.reserved, 1);
-    out
-}
-
-fn write_field(file: &File, field: &Field, oneof: Option<usize>) -> Sink {
-    let mut out = Sink::named(&field.name);
-    out.type_name(2, &field.extendee);
-    out.integer(3, field.number);
-    let label = match field.label {
-        Label::Absent | Label::Optional => 1,
-        Label::Required => 2,
-        Label::Repeated => 3,
-    };
-    out.integer(4, label);
-    out.integer(5, field.kind as i32);
-    out.type_name(6, &field.type_name);
-    match &field.default {
-        Some(Literal::Text(bytes)) if field.kind == Kind::Bytes => out.bytes(7, escape(bytes).as_bytes()),
-        Some(Literal::Text(bytes)) => out.bytes(7, bytes),
-        Some(Literal::Word(word)) => out.bytes(7, word.strip_suffix(".0").unwrap_or(word).as_bytes()),
-        Some(Literal::Message(_)) | None => {}
-    }
-    out.bytes_unless_empty(8, &field.options.bytes);
-    if let Some(index) = oneof {
-        out.integer(9, index as i32);
-    }
-    out.bytes(10, field.json_name.clone().unwrap_or_else(|| json_name(&field.name)).as_bytes());
-    if file.is_proto3 && field.label == Label::Optional {
-        out.integer(17, 1);
-    }
-    out
-}
-
-/// One message of the descriptor.
-struct Sink(Vec<u8>);
-
-impl Sink {
-    fn named(name: &str) -> Self {
-        let mut sink = Self(Vec::new());
-        sink.bytes(1, name.as_bytes());
-        sink
-    }
-
-    fn integer(&mut self, number: i32, value: i32) {
-        Raw::Varint(value as u64).put_field(number, &mut self.0);
-    }
-
-    fn bytes(&mut self, number: i32, bytes: &[u8]) {
-        Raw::Bytes(bytes).put_field(number, &mut self.0);
-    }
-
-    fn bytes_unless_empty(&mut self, number: i32, bytes: &[u8]) {
-        if !bytes.is_empty() {
-            self.bytes(number, bytes);
-        }
-    }
-
-    fn type_name(&mut self, number: i32, name: &TypeName) {
-        if !name.full.is_empty() {
-            self.bytes(number, format!(".{}", name.full).as_bytes());
-        }
-    }
-
-    fn ranges(&mut self, number: i32, ranges: &[Range], beyond: i32) {
-        for (first, last) in ranges {
-            let mut range = Self(Vec::new());
-            range.integer(1, *first);
-            range.integer(2, last.saturating_add(beyond));
-            self.bytes(number, &range.0);
-        }
-    }
-
-    /// Writes the reserved ranges as field `number`, and the reserved names as field `number + 1`.
-    fn reserved(&mut self, number: i32, reserved: &Reserved, beyond: i32) {
-        self.ranges(number, &reserved.ranges, beyond);
-        for name in &reserved.names {
-            self.bytes(number + 1, name.as_bytes());
-        }
     }
 }

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 use super::binary::{Kind, Raw, from_base64};
 use super::decode::DEPTH_MAX;
-use super::tree::{Label, join, json_name};
+use super::tree::{join, json_name};
 use super::unit::{Budget, Context, Member, Type, Unit, VALUE_COST, within};
 use super::well_known;
 use crate::{Error, Json};
@@ -23,9 +26,11 @@ pub(super) fn encode(unit: &Unit, value: &Json, name: Option<&str>) -> Result<Ve
     // Messages are numbered depth first, so the path leads through the last nested message whose index is not above the target's.
     let (mut positions, mut scope) = (Vec::new(), 0);
     while scope != index {
-        let position = messages[scope].nested.partition_point(|nested| *nested <= index) - 1;
-        positions.push(position);
-        scope = messages[scope].nested[position];
+        let nested = &messages[scope].nested;
+        let position = nested.partition_point(|nested| *nested <= index) - 1;
+        let is_counted = |earlier: &&usize| !(unit.file.has_uncounted_maps && messages[**earlier].is_shorthand);
+        positions.push(nested[..position].iter().filter(is_counted).count());
+        scope = nested[position];
     }
     if positions == [0] {
         positions.clear();
@@ -44,7 +49,10 @@ fn message<'a>(context: &Context<'a>, of: Type<'a>, value: &Json, depth: usize) 
     if depth >= DEPTH_MAX {
         return Err(Error("the value is nested too deeply".to_owned()));
     }
-    let plain = well_known::plain(&of.message.full_name, value);
+    let plain = match value.get(well_known::TYPE_URL).and_then(Json::as_str) {
+        Some(url) if of.message.full_name == well_known::ANY => Some(any(context, url, value, depth)?),
+        _ => well_known::plain(&of.message.full_name, value),
+    };
     let object = plain.as_deref().or(value.as_object()).ok_or_else(|| expected(&of.message.full_name))?;
     let mut given: BTreeMap<&str, &Json> = object.iter().map(|(key, value)| (&**key, value)).collect();
 
@@ -68,7 +76,7 @@ fn message<'a>(context: &Context<'a>, of: Type<'a>, value: &Json, depth: usize) 
     for (member, value) in members {
         let takes_null = member.field.type_name.full == well_known::VALUE && !member.field.is_repeated();
         let result = match value.filter(|value| **value != Json::Null || takes_null) {
-            None if member.field.label == Label::Required => Err(Error("it is required".to_owned())),
+            None if member.field.is_required() => Err(Error("it is required".to_owned())),
             None => Ok(()),
             Some(_) if member.field.oneof.is_some_and(|oneof| !oneofs.insert(oneof)) => {
                 Err(Error("another field of its oneof is set".to_owned()))
@@ -78,6 +86,20 @@ fn message<'a>(context: &Context<'a>, of: Type<'a>, value: &Json, depth: usize) 
         result.map_err(|error| within(member.name, error))?;
     }
     Ok(out)
+}
+
+/// The fields of an `Any` whose content is written out.
+fn any(context: &Context<'_>, url: &str, value: &Json, depth: usize) -> Result<Vec<(String, Json)>, Error> {
+    let unknown = || within(well_known::TYPE_URL, Error("the schema and its imports have no such message".to_owned()));
+    let of = context.message_at(url)?.ok_or_else(unknown)?;
+    let content = if well_known::has_readable_form(&of.message.full_name) {
+        value.get("value").cloned().unwrap_or(Json::Null)
+    } else {
+        let members = value.as_object().unwrap_or_default().iter();
+        Json::Object(members.filter(|(name, _)| name != well_known::TYPE_URL).cloned().collect())
+    };
+    let bytes = STANDARD.encode(message(context, of, &content, depth + 1)?);
+    Ok(vec![("type_url".to_owned(), url.into()), ("value".to_owned(), Json::String(bytes))])
 }
 
 fn field<'a>(
@@ -126,7 +148,7 @@ fn single<'a>(
 ) -> Result<(), Error> {
     context.budget.spend(VALUE_COST / 4)?;
     if let Some(inner) = member.message() {
-        put(Raw::Bytes(&message(context, inner, value, depth + 1)?));
+        put(member.framed(&message(context, inner, value, depth + 1)?));
         return Ok(());
     }
     let kind = member.field.kind;

@@ -123,6 +123,10 @@ impl<'a> Lexer<'a> {
         Ok(format!("{sign}{word}"))
     }
 
+    pub(super) fn is_at_name(&self) -> bool {
+        self.rest.starts_with(|first: char| is_in_word(first) && !first.is_ascii_digit())
+    }
+
     pub(super) fn is_at_string(&self) -> bool {
         self.rest.starts_with(['"', '\''])
     }

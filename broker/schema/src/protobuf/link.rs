@@ -8,18 +8,18 @@ use std::sync::Arc;
 
 use super::binary::Kind;
 use super::lexer::decimal;
-use super::options;
 use super::tree::{
     Field, File, ImportKind, Literal, Message, NAME_BYTES_MAX, NUMBER_MAX, Symbol, TypeName, join, json_name, parent,
 };
 use super::unit::{Budget, Context, Member, Unit, VALUE_COST};
+use super::{features, options};
 use crate::{Error, REFERENCES_MAX};
 
 /// Maximum length of a chain of imports.
 const IMPORT_DEPTH_MAX: usize = 100;
 /// A type that begins with one of these needs its leading dot.
 const KEYWORDS: &str =
-    "enum extend extensions group map message oneof option optional repeated required reserved stream";
+    "enum export extend extensions group local map message oneof option optional repeated required reserved stream";
 
 /// `imports` has one entry for each import of the file.
 pub(super) fn link(file: File, imports: Vec<Arc<Unit>>) -> Result<Unit, Error> {
@@ -28,8 +28,11 @@ pub(super) fn link(file: File, imports: Vec<Arc<Unit>>) -> Result<Unit, Error> {
     import(&mut unit, imports)?;
     declare(&mut unit, &budget)?;
     resolve_types(&mut unit, &budget)?;
+    check_groups(&unit.file)?;
+    features::resolve(&mut unit.file);
     resolve_defaults(&mut unit, &budget)?;
     options::resolve(&mut unit, &budget)?;
+    unit.cost = budget.spent();
     Ok(unit)
 }
 
@@ -129,6 +132,28 @@ fn resolve_types(unit: &mut Unit, budget: &Budget) -> Result<(), Error> {
         }
     }
     unit.file = file;
+    Ok(())
+}
+
+/// Refuses a descriptor with a group that no text can declare.
+fn check_groups(file: &File) -> Result<(), Error> {
+    let mut declared = BTreeSet::new();
+    for message in &file.messages {
+        for field in message.fields.iter().chain(&message.extensions).filter(|field| field.is_group) {
+            let is_valid = field.own_message().is_some_and(|index| {
+                let group = &file.messages[index];
+                let is_named = group.name.to_ascii_lowercase() == field.name;
+                is_named
+                    && !group.is_map_entry
+                    && message.nested.binary_search(&index).is_ok()
+                    && declared.insert(index)
+            });
+            if !is_valid || message.is_map_entry {
+                let name = join(&message.full_name, &field.name);
+                return Err(Error(format!("the group {name} needs a message of its own beside it, with its name")));
+            }
+        }
+    }
     Ok(())
 }
 

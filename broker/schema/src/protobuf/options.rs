@@ -7,10 +7,10 @@
 use std::mem;
 
 use super::binary::{Kind, Raw};
-use super::built_in;
 use super::lexer::decimal;
 use super::tree::{File, Literal, NESTING_MAX, Options, parent};
 use super::unit::{Budget, Context, Member, Type, Unit, VALUE_COST};
+use super::{built_in, features};
 use crate::Error;
 
 pub(super) fn resolve(unit: &mut Unit, budget: &Budget) -> Result<(), Error> {
@@ -67,6 +67,15 @@ pub(super) fn visit(file: &mut File, each: &mut dyn FnMut(usize, &'static str, &
     }
 }
 
+/// Whether a string in the value needs an escape. Wire prints such a string wrongly inside braces.
+fn has_escapes(value: &Literal) -> bool {
+    match value {
+        Literal::Word(_) => false,
+        Literal::Text(bytes) => bytes.iter().any(|byte| b"\"\\".contains(byte) || byte.is_ascii_control()),
+        Literal::Message(members) => members.iter().any(|(_, value)| has_escapes(value)),
+    }
+}
+
 struct Resolver<'a> {
     context: &'a Context<'a>,
     scope: &'a str,
@@ -83,13 +92,54 @@ impl<'a> Resolver<'a> {
             }
         }
 
-        let members = self.decode(of, &[Raw::Bytes(&options.bytes)], 1)?;
-        let path = |name: &str| vec![name.replace('[', "(").replace(']', ")")];
-        options.list = members.iter().map(|(name, value)| (path(name), value.clone())).collect();
+        let mut members = self.decode(of, &[Raw::Bytes(&options.bytes)], 1)?;
+        // `protoc` leaves an empty set behind if it has removed all features.
+        members.retain(|(name, value)| name != "features" || *value != Literal::Message(Vec::new()));
+        self.list(of, &[], &members, options)?;
+        members.retain_mut(|(name, value)| match value {
+            Literal::Message(set) if name == "features" => {
+                set.retain(|(name, _)| !features::OF_COMPILER.contains(&name.as_str()));
+                !set.is_empty()
+            }
+            _ => true,
+        });
         options.bytes = self.encode(of, &Literal::Message(members))?.unwrap_or_default();
         unknown.sort_by(|one, other| one.0.cmp(&other.0));
         options.list.extend(unknown);
         Ok(())
+    }
+
+    /// Adds members as options below `outer`. Features and strings with escapes get paths, such as `features.enum_type`.
+    fn list(
+        &self,
+        of: Type<'a>,
+        outer: &[String],
+        members: &[(String, Literal)],
+        options: &mut Options,
+    ) -> Result<(), Error> {
+        for (name, value) in members {
+            let path = [outer, &[name.replace('[', "(").replace(']', ")")]].concat();
+            self.context.budget.spend(outer.iter().map(|part| VALUE_COST + part.len()).sum())?;
+            if let Literal::Message(members) = value
+                && !members.is_empty()
+                && (path[0] == "features" || has_escapes(value))
+                && let Some(inner) =
+                    self.member(of, name)?.filter(|it| !it.field.is_repeated()).and_then(Member::message)
+            {
+                self.list(inner, &path, members, options)?;
+            } else {
+                options.list.push((path, value.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    fn member(&self, of: Type<'a>, name: &str) -> Result<Option<Member<'a>>, Error> {
+        self.context.budget.spend(of.message.fields.len())?;
+        match name.strip_prefix(['(', '[']) {
+            Some(name) => self.context.extension(of, self.scope, name.trim_end_matches([')', ']'])),
+            None => Ok(of.members().find(|member| member.name == name)),
+        }
     }
 
     /// `None` if the value does not fit the type.
@@ -97,15 +147,10 @@ impl<'a> Resolver<'a> {
         let Literal::Message(members) = value else { return Ok(None) };
         let mut out = Vec::new();
         for (name, value) in members {
-            self.context.budget.spend(of.message.fields.len())?;
-            let member = match name.strip_prefix(['(', '[']) {
-                Some(name) => self.context.extension(of, self.scope, name.trim_end_matches([')', ']']))?,
-                None => of.members().find(|member| member.name == name),
-            };
-            let Some(member) = member else { return Ok(None) };
+            let Some(member) = self.member(of, name)? else { return Ok(None) };
             let nested = member.message().map(|inner| self.encode(inner, value)).transpose()?.flatten();
             let raw = match (member.field.kind, value) {
-                (Kind::Message, _) => nested.as_deref().map(Raw::Bytes),
+                (Kind::Message, _) => nested.as_deref().map(|bytes| member.framed(bytes)),
                 (Kind::String | Kind::Bytes, Literal::Text(bytes)) => Some(Raw::Bytes(bytes)),
                 (_, Literal::Word(word)) => self.context.scalar(member, &decimal(word))?,
                 _ => None,

@@ -4,15 +4,16 @@ use super::binary::Kind;
 use super::lexer::Lexer;
 use super::tree::{
     Enum, EnumValue, Field, File, Import, ImportKind, Label, Literal, Message, Method, NESTING_MAX, NUMBER_MAX, Oneof,
-    Options, Range, Reserved, Service, TypeName, entry_name,
+    Options, Range, Reserved, Service, Syntax, TypeName, UNCOUNTED_MAPS, Visibility, entry_name,
 };
 use crate::Error;
 
-pub(super) const NO_EDITIONS: &str = "editions are not supported: use the syntax \"proto3\" or \"proto2\"";
-pub(super) const NO_GROUPS: &str = "groups are not supported: use a nested message";
+pub(super) const UNKNOWN_EDITION: &str = "the edition must be \"2023\" or \"2024\"";
+pub(super) const GROUP_OUTSIDE_PROTO2: &str = "only proto2 has groups: use a nested message";
 
 pub(super) fn parse(text: &str) -> Result<File, Error> {
-    let file = File { messages: vec![Message::default()], ..File::default() };
+    let has_uncounted_maps = text.starts_with(UNCOUNTED_MAPS);
+    let file = File { has_uncounted_maps, messages: vec![Message::default()], ..File::default() };
     let mut parser = Parser { lexer: Lexer::new(text), file };
     parser.syntax()?;
     while !parser.lexer.is_at_end() {
@@ -29,19 +30,21 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn syntax(&mut self) -> Result<(), Error> {
-        if self.lexer.take("edition") {
-            return Err(Error(NO_EDITIONS.to_owned()));
+        let is_edition = self.lexer.take("edition");
+        if !is_edition && !self.lexer.take("syntax") {
+            return Ok(());
         }
-        if self.lexer.take("syntax") {
-            self.lexer.expect("=")?;
-            let syntax = self.lexer.string()?;
-            self.file.is_proto3 = syntax == "proto3";
-            if !self.file.is_proto3 && syntax != "proto2" {
-                return Err(self.lexer.error("the syntax must be \"proto3\" or \"proto2\""));
+        self.lexer.expect("=")?;
+        self.file.syntax = match &*self.lexer.string()? {
+            name if is_edition => {
+                let edition = Syntax::EDITIONS.into_iter().find(|(_, known, _)| *known == name);
+                edition.ok_or_else(|| self.lexer.error(UNKNOWN_EDITION))?.0
             }
-            self.lexer.expect(";")?;
-        }
-        Ok(())
+            "proto3" => Syntax::Proto3,
+            "proto2" => Syntax::Proto2,
+            _ => return Err(self.lexer.error("the syntax must be \"proto3\" or \"proto2\"")),
+        };
+        self.lexer.expect(";")
     }
 
     fn statement(&mut self) -> Result<(), Error> {
@@ -49,8 +52,13 @@ impl Parser<'_> {
             self.file.messages[0].name = self.lexer.dotted()?;
             self.lexer.expect(";")
         } else if self.lexer.take("import") {
-            let mut kinds = [("public", ImportKind::Public), ("weak", ImportKind::Weak)].into_iter();
+            let mut kinds =
+                [("public", ImportKind::Public), ("weak", ImportKind::Weak), ("option", ImportKind::Option)]
+                    .into_iter();
             let kind = kinds.find(|(word, _)| self.lexer.take(word)).map_or(ImportKind::Plain, |(_, kind)| kind);
+            if kind == ImportKind::Option && self.file.syntax != Syntax::Edition2024 {
+                return Err(self.lexer.error("\"import option\" needs the edition 2024"));
+            }
             self.file.imports.push(Import { kind, path: self.lexer.string()? });
             self.lexer.expect(";")
         } else if self.lexer.take("service") {
@@ -64,16 +72,18 @@ impl Parser<'_> {
 
     /// Takes a statement that both a file and a message can have, if one is next.
     fn declaration(&mut self, scope: usize, depth: usize) -> Result<bool, Error> {
+        let visibility = self.visibility();
         if self.lexer.take("message") {
-            self.message(scope, depth + 1)?;
+            let name = self.lexer.identifier()?;
+            self.message(Message { name, visibility, ..Message::default() }, scope, depth + 1)?;
         } else if self.lexer.take("enum") {
-            let declared = self.enumeration()?;
+            let declared = Enum { visibility, ..self.enumeration()? };
             self.file.messages[scope].enums.push(declared);
         } else if self.lexer.take("extend") {
             let extendee = self.lexer.type_name()?;
             self.lexer.expect("{")?;
             while self.is_in_block() {
-                let field = Field { extendee: extendee.clone().into(), ..self.labelled_field()? };
+                let field = Field { extendee: extendee.clone().into(), ..self.labelled_field(scope, depth)? };
                 self.file.messages[scope].extensions.push(field);
             }
         } else if self.lexer.take("option") {
@@ -83,6 +93,20 @@ impl Parser<'_> {
             return Ok(self.lexer.take(";"));
         }
         Ok(true)
+    }
+
+    /// Takes `export` or `local`, if a message or an enum follows.
+    fn visibility(&mut self) -> Visibility {
+        for (word, visibility) in [("export", Visibility::Export), ("local", Visibility::Local)] {
+            let mut ahead = self.lexer;
+            if self.file.syntax == Syntax::Edition2024
+                && (ahead.take_pair(word, "message") || ahead.take_pair(word, "enum"))
+            {
+                self.lexer.take(word);
+                return visibility;
+            }
+        }
+        Visibility::Unset
     }
 
     /// Skips empty statements, and takes the closing brace if it is next.
@@ -98,12 +122,12 @@ impl Parser<'_> {
         index
     }
 
-    fn message(&mut self, parent: usize, depth: usize) -> Result<(), Error> {
+    /// Adds a message, and reads its block.
+    fn message(&mut self, message: Message, parent: usize, depth: usize) -> Result<(), Error> {
         if depth > NESTING_MAX {
             return Err(self.lexer.error("the messages are nested too deeply"));
         }
-        let name = self.lexer.identifier()?;
-        let scope = self.add(parent, Message { name, ..Message::default() });
+        let scope = self.add(parent, message);
         self.lexer.expect("{")?;
         while self.is_in_block() {
             if !self.declaration(scope, depth)? {
@@ -119,22 +143,24 @@ impl Parser<'_> {
 
     fn member(&mut self, scope: usize, depth: usize) -> Result<(), Error> {
         if self.lexer.take("oneof") {
-            self.oneof(scope)
+            self.oneof(scope, depth)
         } else if self.lexer.take("reserved") {
-            reserved(&mut self.lexer, NUMBER_MAX, &mut self.file.messages[scope].reserved)
+            let has_edition = self.file.has_edition();
+            reserved(&mut self.lexer, NUMBER_MAX, has_edition, &mut self.file.messages[scope].reserved)
         } else if self.lexer.take("extensions") {
             self.file.messages[scope].extension_ranges.extend(ranges(&mut self.lexer, NUMBER_MAX)?);
             // These options are only for the compiler, and generated code lacks them.
-            self.trailing_options().map(drop)
+            self.trailing_options()?;
+            self.lexer.expect(";")
         } else {
             let is_map = self.lexer.take_pair("map", "<");
-            let field = if is_map { self.map(scope, depth + 1)? } else { self.labelled_field()? };
+            let field = if is_map { self.map(scope, depth + 1)? } else { self.labelled_field(scope, depth)? };
             self.file.messages[scope].fields.push(field);
             Ok(())
         }
     }
 
-    fn oneof(&mut self, scope: usize) -> Result<(), Error> {
+    fn oneof(&mut self, scope: usize, depth: usize) -> Result<(), Error> {
         let mut oneof = Oneof { name: self.lexer.identifier()?, ..Oneof::default() };
         self.lexer.expect("{")?;
         while self.is_in_block() {
@@ -142,8 +168,7 @@ impl Parser<'_> {
                 if self.label() != Label::Absent {
                     return Err(self.lexer.error("a field of a oneof cannot have a label"));
                 }
-                let typed = self.field_type(Label::Absent)?;
-                let field = self.field(typed)?;
+                let field = self.field_or_group(Label::Absent, scope, depth)?;
                 let message = &mut self.file.messages[scope];
                 message.fields.push(Field { oneof: Some(message.oneofs.len()), ..field });
             }
@@ -153,7 +178,7 @@ impl Parser<'_> {
     }
 
     fn map(&mut self, scope: usize, depth: usize) -> Result<Field, Error> {
-        let label = if self.file.is_proto3 { Label::Absent } else { Label::Optional };
+        let label = if self.file.syntax == Syntax::Proto2 { Label::Optional } else { Label::Absent };
         let key = Field { name: "key".to_owned(), number: 1, ..self.field_type(label)? };
         if !key.kind.is_map_key() {
             return Err(self.lexer.error("the key of a map must be an integer, a bool or a string"));
@@ -166,9 +191,15 @@ impl Parser<'_> {
         self.lexer.expect(">")?;
 
         let field = self.field(Field { label: Label::Repeated, ..Field::default() })?;
+        self.lexer.expect(";")?;
+
+        // As in `protoc`, the key and the value get the features of the map.
+        let features = field.options.list.iter().filter(|(path, _)| path[0] == "features" && self.file.has_edition());
+        let options = Options { list: features.cloned().collect(), ..Options::default() };
+        let fields = [key, value].map(|part| Field { options: options.clone(), ..part }).into();
         let name = entry_name(&field.name);
         let type_name = name.clone().into();
-        self.add(scope, Message { name, fields: vec![key, value], is_map_entry: true, ..Message::default() });
+        self.add(scope, Message { name, fields, is_map_entry: true, is_shorthand: true, ..Message::default() });
         Ok(Field { type_name, ..field })
     }
 
@@ -177,27 +208,49 @@ impl Parser<'_> {
         labels.into_iter().find(|(word, _)| self.lexer.take(word)).map_or(Label::Absent, |(_, label)| label)
     }
 
-    fn labelled_field(&mut self) -> Result<Field, Error> {
+    fn labelled_field(&mut self, scope: usize, depth: usize) -> Result<Field, Error> {
         let (start, label) = (self.lexer, self.label());
-        let typed = self.field_type(label)?;
-        if label == Label::Absent && !self.file.is_proto3 {
+        if self.file.has_edition() && matches!(label, Label::Optional | Label::Required) {
+            return Err(start.error("an edition has no \"optional\" and no \"required\": use features.field_presence"));
+        }
+        let field = self.field_or_group(label, scope, depth)?;
+        if label == Label::Absent && self.file.syntax == Syntax::Proto2 {
             return Err(start.error(
                 "a field of proto2 needs \"optional\", \"required\" or \"repeated\"; for proto3, begin with syntax = \"proto3\";",
             ));
         }
-        self.field(typed)
+        Ok(field)
+    }
+
+    /// Reads what follows the label.
+    fn field_or_group(&mut self, label: Label, scope: usize, depth: usize) -> Result<Field, Error> {
+        let typed = self.field_type(label)?;
+        if typed.type_name.text != "group" {
+            let field = self.field(typed)?;
+            return self.lexer.expect(";").map(|()| field);
+        }
+        if self.file.syntax != Syntax::Proto2 {
+            return Err(self.lexer.error(GROUP_OUTSIDE_PROTO2));
+        }
+        let field = self.field(typed)?;
+        self.message(Message { name: field.name.clone(), ..Message::default() }, scope, depth + 1)?;
+        Ok(Field {
+            name: field.name.to_ascii_lowercase(),
+            type_name: field.name.clone().into(),
+            is_group: true,
+            ..field
+        })
     }
 
     fn field_type(&mut self, label: Label) -> Result<Field, Error> {
         let name = self.lexer.type_name()?;
         match Kind::named(&name) {
             Some(kind) => Ok(Field { label, kind, ..Field::default() }),
-            None if name == "group" => Err(self.lexer.error(NO_GROUPS)),
             None => Ok(Field { label, type_name: name.into(), ..Field::default() }),
         }
     }
 
-    /// Adds what follows the type.
+    /// Adds the name, the number and the options.
     fn field(&mut self, typed: Field) -> Result<Field, Error> {
         let EnumValue { name, number, mut options } = self.numbered()?;
         let (default, json_name) = (options.take("default"), options.take("json_name"));
@@ -211,14 +264,14 @@ impl Parser<'_> {
         Ok(Field { json_name: json_name.transpose()?, name, number, default, options, ..typed })
     }
 
-    /// `name = 1 [options];`
+    /// `name = 1 [options]`
     fn numbered(&mut self) -> Result<EnumValue, Error> {
         let name = self.lexer.identifier()?;
         self.lexer.expect("=")?;
         Ok(EnumValue { name, number: self.lexer.integer()?, options: self.trailing_options()? })
     }
 
-    /// Options in square brackets, if there are any, and the semicolon.
+    /// Options in square brackets, if there are any.
     fn trailing_options(&mut self) -> Result<Options, Error> {
         let mut options = Options::default();
         if self.lexer.take("[") {
@@ -227,7 +280,6 @@ impl Parser<'_> {
             }
             self.lexer.expect("]")?;
         }
-        self.lexer.expect(";")?;
         Ok(options)
     }
 
@@ -246,9 +298,10 @@ impl Parser<'_> {
         self.lexer.expect("{")?;
         while self.is_in_block() {
             if self.lexer.take("reserved") {
-                reserved(&mut self.lexer, i32::MAX, &mut declared.reserved)?;
+                reserved(&mut self.lexer, i32::MAX, self.file.has_edition(), &mut declared.reserved)?;
             } else if !self.option(&mut declared.options)? {
                 declared.values.push(self.numbered()?);
+                self.lexer.expect(";")?;
             }
         }
         Ok(declared)
@@ -291,11 +344,14 @@ impl Parser<'_> {
     }
 }
 
-fn reserved(lexer: &mut Lexer<'_>, max: i32, reserved: &mut Reserved) -> Result<(), Error> {
-    if lexer.is_at_string() {
-        reserved.names.push(lexer.string()?);
+/// An edition writes the names without quotes.
+fn reserved(lexer: &mut Lexer<'_>, max: i32, has_edition: bool, reserved: &mut Reserved) -> Result<(), Error> {
+    let name =
+        |lexer: &mut Lexer<'_>| if has_edition && !lexer.is_at_string() { lexer.identifier() } else { lexer.string() };
+    if lexer.is_at_string() || has_edition && lexer.is_at_name() {
+        reserved.names.push(name(lexer)?);
         while lexer.take(",") {
-            reserved.names.push(lexer.string()?);
+            reserved.names.push(name(lexer)?);
         }
     } else {
         reserved.ranges.extend(ranges(lexer, max)?);

@@ -1,28 +1,36 @@
-//! Prints a linked file. The registry compares schemas by this text.
+//! Prints a linked file, to store it or to compare it.
 //!
 //! Normalisation sorts imports, fields, enum values and ranges, and prints full type names. Options are sorted by number,
-//! and with normalisation by name. Messages always keep their positions, because records name them by position.
+//! and with normalisation by name. In a stored text, messages keep their positions, because records name them by position.
 
-use std::collections::BTreeMap;
+mod body;
+
 use std::fmt::{self, Write as _};
 
-use super::lexer::escape;
+use super::lexer::{escape, is_identifier};
 use super::options;
 use super::tree::{
-    Enum, Field, File, ImportKind, Label, Literal, Message, NUMBER_MAX, Options, Range, Reserved, Service, Symbol,
-    TypeName, entry_name,
+    Enum, Field, File, ImportKind, Label, Literal, NUMBER_MAX, Options, Range, Reserved, Service, TypeName,
+    UNCOUNTED_MAPS, Visibility,
 };
-use super::unit::is_entry;
 
-pub(super) fn print(file: &File, normalize: bool) -> String {
-    let sorted = normalize.then(|| sorted(file.clone()));
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Each map appears as the client has declared it.
+    Storing,
+    /// Leaves out what the printers of clients change: how a map is declared, and where maps and groups stand.
+    Comparing,
+}
+
+pub(super) fn print(file: &File, purpose: Purpose, normalize: bool) -> String {
+    let sorted = normalize.then(|| sorted(file.clone(), purpose));
     let file = sorted.as_ref().unwrap_or(file);
-    let mut printer = Printer { file, is_qualified: normalize, out: String::new(), depth: 0, has_gap: false };
+    let mut printer = Printer { file, purpose, is_qualified: normalize, out: String::new(), depth: 0, has_gap: false };
     printer.file();
     printer.out
 }
 
-fn sorted(mut file: File) -> File {
+fn sorted(mut file: File, purpose: Purpose) -> File {
     let sort_reserved = |reserved: &mut Reserved| {
         reserved.ranges.sort_unstable();
         reserved.names.sort();
@@ -30,10 +38,15 @@ fn sorted(mut file: File) -> File {
     file.imports.sort();
     options::visit(&mut file, &mut |_, _, options| options.list.sort_by(|one, other| one.0.cmp(&other.0)));
     for message in &mut file.messages {
-        message.fields.sort_by_key(|field| field.number);
-        message
-            .extensions
-            .sort_by(|one, other| (&one.extendee.full, one.number).cmp(&(&other.extendee.full, other.number)));
+        // Sorting would move the messages of groups.
+        if purpose == Purpose::Comparing
+            || !message.fields.iter().chain(&message.extensions).any(|field| field.is_group)
+        {
+            message.fields.sort_by_key(|field| field.number);
+            message
+                .extensions
+                .sort_by(|one, other| (&one.extendee.full, one.number).cmp(&(&other.extendee.full, other.number)));
+        }
         message.extension_ranges.sort_unstable();
         sort_reserved(&mut message.reserved);
         for declared in &mut message.enums {
@@ -47,6 +60,7 @@ fn sorted(mut file: File) -> File {
 
 struct Printer<'a> {
     file: &'a File,
+    purpose: Purpose,
     is_qualified: bool,
     out: String,
     depth: usize,
@@ -54,7 +68,7 @@ struct Printer<'a> {
     has_gap: bool,
 }
 
-impl<'a> Printer<'a> {
+impl Printer<'_> {
     fn line(&mut self, text: &str) {
         if std::mem::take(&mut self.has_gap) && !self.out.ends_with("{\n") {
             self.out.push('\n');
@@ -76,14 +90,20 @@ impl<'a> Printer<'a> {
 
     fn options(&mut self, options: &Options) {
         for option in &options.list {
-            self.line(&format!("option {};", assignment(option)));
+            self.line(&format!("option {};", self.assignment(option)));
         }
         self.has_gap = true;
     }
 
     fn file(&mut self) {
         let file = self.file;
-        self.line(if file.is_proto3 { "syntax = \"proto3\";" } else { "syntax = \"proto2\";" });
+        if self.purpose == Purpose::Storing && file.positions(true) != file.positions(false) {
+            self.line(UNCOUNTED_MAPS);
+        }
+        self.line(&match file.syntax.edition() {
+            Some((name, _)) => format!("edition = \"{name}\";"),
+            None => format!("syntax = \"proto{}\";", if file.is_proto3() { 3 } else { 2 }),
+        });
         if !file.package().is_empty() {
             self.line(&format!("package {};", file.package()));
         }
@@ -93,6 +113,7 @@ impl<'a> Printer<'a> {
                 ImportKind::Plain => "",
                 ImportKind::Public => "public ",
                 ImportKind::Weak => "weak ",
+                ImportKind::Option => "option ",
             };
             self.line(&format!("import {kind}\"{}\";", escape(import.path.as_bytes())));
         }
@@ -107,7 +128,13 @@ impl<'a> Printer<'a> {
 
     fn message(&mut self, index: usize) {
         let message = &self.file.messages[index];
-        self.open(&format!("message {}", message.name), &message.options);
+        self.block(&format!("{}message {}", keyword(message.visibility), message.name), index);
+    }
+
+    /// Prints a message or a group.
+    fn block(&mut self, head: &str, index: usize) {
+        let message = &self.file.messages[index];
+        self.open(head, &message.options);
         if message.is_map_entry {
             self.line("option map_entry = true;");
         }
@@ -116,70 +143,6 @@ impl<'a> Printer<'a> {
         self.has_gap = true;
         self.body(message);
         self.close();
-    }
-
-    fn body(&mut self, message: &'a Message) {
-        // The field that declares each entry.
-        let mut maps = BTreeMap::new();
-        for field in &message.fields {
-            if let Some(entry) = self.entry(message, field) {
-                maps.entry(entry).or_insert(field);
-            }
-        }
-
-        // A map's entry message has a position among the nested messages.
-        // So the messages before it are printed before the map field.
-        let mut nested = message.nested.iter();
-        let mut oneofs: Vec<Vec<&Field>> = vec![Vec::new(); message.oneofs.len()];
-        for field in &message.fields {
-            let entry = self.entry(message, field).filter(|entry| std::ptr::eq(maps[entry], field));
-            if let Some(oneof) = field.oneof {
-                oneofs[oneof].push(field);
-            } else if let Some(entry) = entry {
-                nested.by_ref().take_while(|index| !maps.contains_key(index)).for_each(|index| self.message(*index));
-                let types: Vec<_> = self.file.messages[entry].fields.iter().map(|part| self.type_of(part)).collect();
-                self.field(&format!("map<{}>", types.join(", ")), field);
-            } else {
-                self.labelled_field(field);
-            }
-        }
-
-        self.has_gap = true;
-        let mut oneofs: Vec<_> = message.oneofs.iter().zip(oneofs).collect();
-        if self.is_qualified {
-            oneofs.sort_by_key(|(_, fields)| fields.first().map(|field| field.number));
-        }
-        for (oneof, fields) in oneofs {
-            self.open(&format!("oneof {}", oneof.name), &oneof.options);
-            for field in fields {
-                self.labelled_field(field);
-            }
-            self.close();
-        }
-
-        self.has_gap = true;
-        nested.for_each(|index| self.message(*index));
-        for declared in &message.enums {
-            self.enumeration(declared);
-        }
-
-        self.has_gap = true;
-        for fields in message.extensions.chunk_by(|one, other| one.extendee.full == other.extendee.full) {
-            self.open(&format!("extend {}", self.type_name(&fields[0].extendee)), &Options::default());
-            for field in fields {
-                self.labelled_field(field);
-            }
-            self.close();
-        }
-    }
-
-    /// The field's type, if `map<K, V>` declares it.
-    fn entry(&self, message: &Message, field: &Field) -> Option<usize> {
-        let Some((0, Symbol::Message(index))) = field.type_name.place else { return None };
-        let entry = &self.file.messages[index];
-        let is_bare = entry.nested.is_empty() && entry.enums.is_empty() && entry.extensions.is_empty();
-        let is_own = message.nested.binary_search(&index).is_ok() && entry.name == entry_name(&field.name);
-        (field.is_repeated() && is_entry(entry) && is_bare && is_own).then_some(index)
     }
 
     fn type_name(&self, name: &TypeName) -> String {
@@ -197,25 +160,37 @@ impl<'a> Printer<'a> {
             Label::Required => "required ",
             Label::Repeated => "repeated ",
         };
-        self.field(&format!("{label}{}", self.type_of(field)), field);
+        match field.own_message().filter(|_| field.is_group) {
+            Some(index) => {
+                let head = self.field(&format!("{label}group {}", self.file.messages[index].name), field);
+                self.block(&head, index);
+            }
+            None => self.typed_field(&format!("{label}{}", self.type_of(field)), field),
+        }
     }
 
-    fn field(&mut self, head: &str, field: &Field) {
+    fn typed_field(&mut self, head: &str, field: &Field) {
+        self.line(&(self.field(&format!("{head} {}", field.name), field) + ";"));
+    }
+
+    /// Adds the number and the options of a field.
+    fn field(&self, head: &str, field: &Field) -> String {
         let default = field.default.iter().map(|value| format!("default = {value}"));
         let json_name = field.json_name.iter().map(|name| format!("json_name = \"{}\"", escape(name.as_bytes())));
-        let options = default.chain(json_name).chain(field.options.list.iter().map(assignment));
-        self.numbered(&format!("{head} {}", field.name), field.number, options.collect());
+        let options = default.chain(json_name).chain(field.options.list.iter().map(|option| self.assignment(option)));
+        numbered(head, field.number, options.collect())
     }
 
-    fn numbered(&mut self, head: &str, number: i32, options: Vec<String>) {
-        let options = if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) };
-        self.line(&format!("{head} = {number}{options};"));
+    fn assignment(&self, (path, value): &(Vec<String>, Literal)) -> String {
+        let sorted = (self.purpose == Purpose::Comparing).then(|| by_names(value));
+        format!("{} = {}", path.join("."), sorted.as_ref().unwrap_or(value))
     }
 
     fn reserved(&mut self, reserved: &Reserved, max: i32) {
         self.ranges("reserved", &reserved.ranges, max);
         for name in &reserved.names {
-            self.line(&format!("reserved \"{}\";", escape(name.as_bytes())));
+            let quote = if self.file.has_edition() && is_identifier(name) { "" } else { "\"" };
+            self.line(&format!("reserved {quote}{}{quote};", escape(name.as_bytes())));
         }
     }
 
@@ -230,10 +205,11 @@ impl<'a> Printer<'a> {
     }
 
     fn enumeration(&mut self, declared: &Enum) {
-        self.open(&format!("enum {}", declared.name), &declared.options);
+        self.open(&format!("{}enum {}", keyword(declared.visibility), declared.name), &declared.options);
         self.reserved(&declared.reserved, i32::MAX);
         for value in &declared.values {
-            self.numbered(&value.name, value.number, value.options.list.iter().map(assignment).collect());
+            let options = value.options.list.iter().map(|option| self.assignment(option));
+            self.line(&(numbered(&value.name, value.number, options.collect()) + ";"));
         }
         self.close();
     }
@@ -256,8 +232,25 @@ impl<'a> Printer<'a> {
     }
 }
 
-fn assignment((path, value): &(Vec<String>, Literal)) -> String {
-    format!("{} = {value}", path.join("."))
+fn numbered(head: &str, number: i32, options: Vec<String>) -> String {
+    let options = if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) };
+    format!("{head} = {number}{options}")
+}
+
+fn keyword(visibility: Visibility) -> &'static str {
+    match visibility {
+        Visibility::Unset => "",
+        Visibility::Local => "local ",
+        Visibility::Export => "export ",
+    }
+}
+
+/// Sorts the members of a value. Wire gathers those that have one name.
+fn by_names(value: &Literal) -> Literal {
+    let Literal::Message(members) = value else { return value.clone() };
+    let mut members: Vec<_> = members.iter().map(|(name, value)| (name.clone(), by_names(value))).collect();
+    members.sort_by(|one, other| one.0.cmp(&other.0));
+    Literal::Message(members)
 }
 
 impl fmt::Display for Literal {

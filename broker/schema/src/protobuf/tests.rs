@@ -1,5 +1,7 @@
 //! `golden/record.py` makes the descriptors and records of real clients that these tests read.
 
+mod spellings;
+
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -13,6 +15,12 @@ use crate::{Error, Format, Json, Origin, Reference, Schema};
 
 const COMMON: &str = include_str!("golden/common.proto");
 const ORDER: &str = include_str!("golden/order.proto");
+
+const NEWER: [(&str, &str); 3] = [
+    ("groups.proto", include_str!("golden/groups.proto")),
+    ("edition2023.proto", include_str!("golden/edition2023.proto")),
+    ("edition2024.proto", include_str!("golden/edition2024.proto")),
+];
 
 fn recorded(source: &str, name: &str) -> &'static str {
     let prefix = format!("{source} {name} ");
@@ -62,8 +70,9 @@ fn the_descriptors_of_real_clients_are_the_same_schema_as_the_text() {
         assert_stable(&schema, &references);
         for descriptor in [recorded("python", name), recorded("buf", name), &schema.serialized().unwrap()] {
             let other = parse(descriptor, &references).unwrap();
-            assert_eq!(other.text(false), schema.text(false));
-            assert_eq!(other.text(true), schema.text(true));
+            assert_eq!(other.compared(false), schema.compared(false));
+            assert_eq!(other.compared(true), schema.compared(true));
+            assert_stable(&other, &references);
             assert_eq!(other.serialized(), schema.serialized());
         }
     }
@@ -73,7 +82,8 @@ fn the_descriptors_of_real_clients_are_the_same_schema_as_the_text() {
 fn the_text_has_one_spelling_and_normalisation_sorts_it() {
     let written = "package p; message A { oneof o { .p.A.B b = 1; } map<string, p.A> m = 3; message B {} // c
         int32 n = 0x2 [(x).y = 1, (confluent.field_meta).doc = 'd', deprecated = true]; }";
-    let printed = r#"syntax = "proto3";
+    let printed = r#"// The message indexes of records do not count maps.
+syntax = "proto3";
 package p;
 
 message A {
@@ -95,8 +105,8 @@ message A {
         "enum E { X = 0; Y = -1; Z = 2; } message A { repeated .A.AEntry a = 1; map<int32, A> b = 2;
         message AEntry { option map_entry = true; int32 key = 1; E value = 2; } }",
     );
-    assert_ne!(one.text(false), other.text(false));
-    assert_eq!(one.text(true), other.text(true));
+    assert_ne!(one.compared(false), other.compared(false));
+    assert_eq!(one.compared(true), other.compared(true));
     assert!(one.text(true).contains("  map<int32, .E> a = 1;\n  map<int32, .A> b = 2;\n"));
     assert_stable(&proto3("message string { .string a = 1; .message b = 2; } message message {}"), &[]);
 }
@@ -137,15 +147,15 @@ fn an_invalid_schema_is_refused_with_the_reason() {
         ("message A { int32 a = 1 [default = 1]; }", "cannot have a default"),
         ("message A { int32 a = 1 [default = 'x']; }", "does not fit"),
         ("message A { map<float, A> a = 1; }", "key of a map"),
-        ("message A { optional group G = 1 {} }", "groups are not supported"),
+        ("message A { optional group G = 1 {} }", "only proto2 has groups"),
         ("enum E { X = 1; }", "must begin with the value 0"),
         ("enum E { X = 0; Y = 0; }", "allow_alias"),
         ("message A {} /* open", "expected a message"),
     ] {
         refused(parse(&format!("syntax = 'proto3'; {body}"), &[]), words);
     }
-    refused(parse("edition = '2023';", &[]), "editions are not supported");
-    refused(parse(&STANDARD.encode(b"\x62\x08editions"), &[]), "editions are not supported");
+    refused(parse("edition = '2022';", &[]), "the edition must be");
+    refused(parse(&STANDARD.encode(b"\x62\x08editions"), &[]), "the edition must be");
     refused(parse(&STANDARD.encode(b"\x22\x05\x0a\x03A{}"), &[]), "invalid name");
     refused(parse("message A { int32 a = 1; }", &[]), "for proto3, begin with");
     refused(parse(r#"{"type": "string"}"#, &[]), "expected a message");
@@ -309,14 +319,15 @@ fn mutated(random: &mut SmallRng, valid: &[u8]) -> Vec<u8> {
 #[test]
 fn damaged_schemas_and_records_are_refused_or_survive_a_round_trip() {
     let setting = |name, default| std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default);
-    let (seed, rounds) = (setting("MILENA_SEED", 20_260_711), setting("MILENA_ROUNDS", 100) as usize);
+    let (seed, rounds) = (setting("MILENA_SEED", 20_260_711), setting("MILENA_ROUNDS", 250) as usize);
     eprintln!("MILENA_SEED={seed}");
     let (mut random, references) = (SmallRng::seed_from_u64(seed), common());
     let (order, record) = (parse(ORDER, &references).unwrap(), record("Order"));
     let (mut schemas, mut records) = (0, 0);
-    for (name, text) in [("common.proto", COMMON), ("order.proto", ORDER)].into_iter().cycle().take(rounds) {
+    for (name, text) in [("common.proto", COMMON), ("order.proto", ORDER)].into_iter().chain(NEWER).cycle().take(rounds)
+    {
         let text = String::from_utf8_lossy(&mutated(&mut random, text.as_bytes())).into_owned();
-        let descriptor = STANDARD.encode(mutated(&mut random, &STANDARD.decode(recorded("buf", name)).unwrap()));
+        let descriptor = STANDARD.encode(mutated(&mut random, &STANDARD.decode(recorded("python", name)).unwrap()));
         for text in [text, descriptor] {
             let Ok(schema) = Schema::parse(Format::Protobuf, &text, &references, Origin::Stored) else { continue };
             schemas += 1;

@@ -9,9 +9,34 @@ pub(super) const NAME_BYTES_MAX: usize = 512;
 /// The highest number of a field.
 pub(super) const NUMBER_MAX: i32 = (1 << 29) - 1;
 
+/// Marks a stored text whose records count only the messages that it spells out, as Java's serializers do.
+/// A text without it may stand for a descriptor, whose records also count the entry messages of maps.
+pub(super) const UNCOUNTED_MAPS: &str = "// The message indexes of records do not count maps.";
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Syntax {
+    #[default]
+    Proto2,
+    Proto3,
+    Edition2023,
+    Edition2024,
+}
+
+impl Syntax {
+    /// Each edition with its name in a text and its number in a descriptor.
+    pub(super) const EDITIONS: [(Self, &str, i32); 2] =
+        [(Self::Edition2023, "2023", 1000), (Self::Edition2024, "2024", 1001)];
+
+    pub(super) fn edition(self) -> Option<(&'static str, i32)> {
+        Self::EDITIONS.into_iter().find(|(syntax, ..)| *syntax == self).map(|(_, name, number)| (name, number))
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct File {
-    pub is_proto3: bool,
+    pub syntax: Syntax,
+    /// Whether the text has the comment [`UNCOUNTED_MAPS`].
+    pub has_uncounted_maps: bool,
     pub imports: Vec<Import>,
     /// All messages, each after its parent. The first stands for the file itself: its name is the package, and it has no fields.
     pub messages: Vec<Message>,
@@ -21,6 +46,24 @@ pub(super) struct File {
 impl File {
     pub(super) fn package(&self) -> &str {
         &self.messages[0].name
+    }
+
+    pub(super) fn is_proto3(&self) -> bool {
+        self.syntax == Syntax::Proto3
+    }
+
+    pub(super) fn has_edition(&self) -> bool {
+        self.syntax.edition().is_some()
+    }
+
+    /// The position of each message within its parent, with or without the entries that `map<K, V>` declares.
+    pub(super) fn positions(&self, counts_maps: bool) -> Vec<usize> {
+        let of = |parent: &Message| {
+            let nested = parent.nested.iter().map(|index| &self.messages[*index]);
+            let counted = nested.filter(|inner| counts_maps || !inner.is_shorthand).enumerate();
+            counted.filter(|(_, inner)| !inner.is_map_entry).map(|(position, _)| position).collect::<Vec<_>>()
+        };
+        self.messages.iter().flat_map(of).collect()
     }
 }
 
@@ -35,6 +78,17 @@ pub(super) enum ImportKind {
     Plain,
     Public,
     Weak,
+    /// `import option`: the file only declares options.
+    Option,
+}
+
+/// The keyword in front of a message or an enum, with its number in a descriptor.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Visibility {
+    #[default]
+    Unset = 0,
+    Local = 1,
+    Export = 2,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -51,7 +105,10 @@ pub(super) struct Message {
     pub extension_ranges: Vec<Range>,
     pub reserved: Reserved,
     pub options: Options,
+    pub visibility: Visibility,
     pub is_map_entry: bool,
+    /// Whether `map<K, V>` has declared this entry.
+    pub is_shorthand: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -69,17 +126,49 @@ pub(super) struct Field {
     /// After linking, only a name that differs from the derived one.
     pub json_name: Option<String>,
     pub options: Options,
+    /// Whether the field declares its message, as a `group` of proto2.
+    pub is_group: bool,
+    /// Set by linking.
+    pub features: Features,
+}
+
+/// How a field is encoded, whatever the syntax of its file.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Features {
+    pub presence: Presence,
+    /// Whether a list of numbers is packed, unless the option `packed` says otherwise.
+    pub packs: bool,
+    /// Whether a message stands between two tags, and has no length.
+    pub is_delimited: bool,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Presence {
+    #[default]
+    Explicit,
+    /// A zero and no value are the same.
+    Implicit,
+    Required,
 }
 
 impl Field {
     pub(super) fn is_repeated(&self) -> bool {
         self.label == Label::Repeated
     }
+
+    pub(super) fn is_required(&self) -> bool {
+        self.features.presence == Presence::Required
+    }
+
+    /// The index of the field's message, if that is in the same file.
+    pub(super) fn own_message(&self) -> Option<usize> {
+        if let Some((0, Symbol::Message(index))) = self.type_name.place { Some(index) } else { None }
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Label {
-    /// In proto3 or in a oneof.
+    /// In proto3, in an edition or in a oneof.
     #[default]
     Absent,
     Optional,
@@ -122,6 +211,7 @@ pub(super) struct Oneof {
 pub(super) struct Enum {
     pub name: String,
     pub values: Vec<EnumValue>,
+    pub visibility: Visibility,
     pub reserved: Reserved,
     pub options: Options,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::binary::{Kind, Raw, take_field};
-use super::tree::{Enum, Field, File, Label, Message, Symbol, join, parent};
+use super::tree::{Enum, Field, File, Label, Message, Presence, Symbol, join, parent};
 use crate::Error;
 
 /// The cost of one value in a [`Budget`], without its bytes.
@@ -24,6 +24,8 @@ pub(super) struct Unit {
     pub exported: Vec<Arc<Unit>>,
     /// The length of its longest chain of imports.
     pub depth: usize,
+    /// What linking has spent of its [`Budget`].
+    pub cost: usize,
 }
 
 impl Unit {
@@ -94,15 +96,17 @@ impl<'a> Member<'a> {
 
     /// Whether a zero and no value are the same.
     pub(super) fn is_implicit(self) -> bool {
-        let field = self.field;
-        field.label == Label::Absent && field.oneof.is_none() && field.kind != Kind::Message && !self.is_extension()
+        self.field.features.presence == Presence::Implicit
+    }
+
+    /// The value of this field for an encoded message.
+    pub(super) fn framed(self, message: &[u8]) -> Raw<'_> {
+        if self.field.features.is_delimited { Raw::Group(message) } else { Raw::Bytes(message) }
     }
 
     pub(super) fn is_packed(self) -> bool {
         let field = self.field;
-        field.is_repeated()
-            && field.kind.is_packable()
-            && field.options.flag("packed").unwrap_or(self.unit.file.is_proto3)
+        field.is_repeated() && field.kind.is_packable() && field.options.flag("packed").unwrap_or(field.features.packs)
     }
 
     /// Groups what [`Context::split`] has found into values.
@@ -126,8 +130,14 @@ pub(super) fn is_entry(message: &Message) -> bool {
 pub(super) struct Budget(Cell<Option<usize>>);
 
 impl Budget {
+    const SIZE: usize = 32 << 20;
+
     pub(super) fn new() -> Self {
-        Self(Cell::new(Some(32 << 20)))
+        Self(Cell::new(Some(Self::SIZE)))
+    }
+
+    pub(super) fn spent(&self) -> usize {
+        Self::SIZE - self.0.get().unwrap_or(0)
     }
 
     /// After one failure, every call fails.
@@ -192,6 +202,12 @@ impl<'a> Context<'a> {
         Ok(is_package || self.find(name)?.is_some_and(|found| !matches!(found.symbol, Symbol::Extension(..))))
     }
 
+    /// The message that the URL of an `Any` names.
+    pub(super) fn message_at(&self, url: &str) -> Result<Option<Type<'a>>, Error> {
+        let found = self.find(url.rsplit('/').next().unwrap_or(url).to_owned())?;
+        Ok(found.and_then(|found| self.units[found.position].message_named(&found.full_name)))
+    }
+
     /// The extension of a message with this name.
     pub(super) fn extension(&self, of: Type<'_>, scope: &str, name: &str) -> Result<Option<Member<'a>>, Error> {
         let found = self.resolve(scope, name, true)?;
@@ -253,12 +269,13 @@ impl<'a> Context<'a> {
     }
 
     fn unpack<'b>(&self, member: Member<'_>, found: Vec<Raw<'b>>) -> Result<Vec<Raw<'b>>, Error> {
-        let wire_type = member.field.kind.zero().wire_type();
+        let kind = member.field.kind;
+        let wire_type = if kind == Kind::Message { member.framed(&[]) } else { kind.zero() }.wire_type();
         let mut values = Vec::new();
         for raw in found {
             match raw {
                 _ if raw.wire_type() == wire_type => values.push(raw),
-                Raw::Bytes(mut packed) if member.field.is_repeated() => {
+                Raw::Bytes(mut packed) if member.field.is_repeated() && kind.is_packable() => {
                     while !packed.is_empty() {
                         self.budget.spend(VALUE_COST / 4)?;
                         values.push(Raw::take(&mut packed, wire_type).map_err(|error| within(member.name, error))?);

@@ -10,12 +10,20 @@ use super::binary::from_base64;
 use crate::Json;
 
 pub(super) const VALUE: &str = "google.protobuf.Value";
+pub(super) const ANY: &str = "google.protobuf.Any";
+/// The member that has the URL of an `Any` whose content is written out.
+pub(super) const TYPE_URL: &str = "@type";
 const TIMESTAMP: &str = "google.protobuf.Timestamp";
 const DURATION: &str = "google.protobuf.Duration";
 const DECIMAL: &str = "confluent.type.Decimal";
 const SCALE_MAX: usize = 100;
 
 type Members = Vec<(String, Json)>;
+
+/// Whether a message can appear as something other than an object of its fields.
+pub(super) fn has_readable_form(name: &str) -> bool {
+    [ANY, VALUE, TIMESTAMP, DURATION, DECIMAL].contains(&name) || only_field(name).is_some()
+}
 
 /// The readable form of a decoded message.
 pub(super) fn readable(name: &str, mut members: Members) -> Json {

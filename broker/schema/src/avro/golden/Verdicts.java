@@ -59,13 +59,14 @@ public class Verdicts {
         return stored.schema;
     }
 
-    /** A registry checks names and defaults only in a new schema, and prints referenced types by name. */
+    /** A registry checks names and defaults only in a new schema, and prints all types of a reference by name. */
     @SuppressWarnings("deprecation")
     static Parsed parse(String[] parts, boolean isNew) {
         Schema.Parser parser = new Schema.Parser(isNew ? NameValidator.UTF_VALIDATOR : NameValidator.NO_VALIDATION);
         parser.setValidateDefaults(isNew);
         try {
-            List<Schema> references = parts[0].isEmpty() ? List.of() : List.of(parser.parse(parts[0]));
+            if (!parts[0].isEmpty()) parser.parse(parts[0]);
+            List<Schema> references = List.copyOf(parser.getTypes().values());
             Schema schema = parser.parse(parts[1]);
             return new Parsed(schema, schema.toString(references, false));
         } catch (RuntimeException invalid) {
