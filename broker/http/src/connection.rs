@@ -1,5 +1,6 @@
 //! Serves one connection: the TLS handshake, and then one request at a time within the limits.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
@@ -24,6 +25,9 @@ use tokio_rustls::TlsAcceptor;
 use crate::message::{Content, Request, Response};
 use crate::socket::{Socket, Stream, Timer};
 
+/// A body of this size is always read.
+const SMALL_BODY_BYTES: usize = 16 << 10;
+
 /// Limits on the resources that peers can use.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
@@ -34,6 +38,8 @@ pub struct Limits {
     pub header_bytes: usize,
     /// Maximum size of a request's body.
     pub body_bytes: usize,
+    /// Maximum memory of all bodies that are being read or answered. Beyond it, a request that is not small gets status 503.
+    pub all_bodies_bytes: usize,
     /// Time limit for each of these steps: the TLS handshake, the headers including the idle time before them, and the
     /// body.
     pub read_time: Duration,
@@ -44,7 +50,14 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         let (read_time, write_time) = (Duration::from_secs(20), Duration::from_secs(30));
-        Self { connections: 64, header_bytes: 32 * 1024, body_bytes: 0, read_time, write_time }
+        Self {
+            connections: 64,
+            header_bytes: 32 * 1024,
+            body_bytes: 0,
+            all_bodies_bytes: 32 << 20,
+            read_time,
+            write_time,
+        }
     }
 }
 
@@ -54,13 +67,15 @@ pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
     pub(crate) limits: Limits,
     pub(crate) handler: Rc<Handler>,
+    /// The memory of the bodies of all connections.
+    bodies: Rc<Cell<usize>>,
     /// A clone of this exists from the end of a request to the end of its response, which marks the connection as busy.
     answering: Rc<()>,
 }
 
 impl Connection {
-    pub(crate) fn new(peer: SocketAddr, limits: Limits, handler: Rc<Handler>) -> Self {
-        Self { peer, limits, handler, answering: Rc::default() }
+    pub(crate) fn new(peer: SocketAddr, limits: Limits, handler: Rc<Handler>, bodies: Rc<Cell<usize>>) -> Self {
+        Self { peer, limits, handler, bodies, answering: Rc::default() }
     }
 
     pub(crate) fn waits_for_request(&self) -> bool {
@@ -93,7 +108,8 @@ impl Connection {
         request: hyper::Request<Incoming>,
     ) -> Result<hyper::Response<Outgoing>, Infallible> {
         let (head, body) = request.into_parts();
-        let body = timeout(self.limits.read_time, read_body(body, self.limits.body_bytes)).await;
+        let mut share = Share { bodies: &self.bodies, bytes: 0 };
+        let body = timeout(self.limits.read_time, read_body(body, self.limits, &mut share)).await;
         let answering = Rc::clone(&self.answering);
 
         let response = match body.unwrap_or_else(|_| Err(Response::text(408, "The request took too long.\n"))) {
@@ -115,22 +131,47 @@ impl Connection {
     }
 }
 
-async fn read_body(mut body: Incoming, bytes_max: usize) -> Result<Bytes, Response> {
-    let too_large = || Response::text(413, format!("The request is larger than {bytes_max} bytes.\n"));
-    if body.size_hint().lower() > bytes_max as u64 {
+/// One body's part of the memory of all bodies.
+struct Share<'a> {
+    bodies: &'a Cell<usize>,
+    bytes: usize,
+}
+
+impl Share<'_> {
+    fn resize(&mut self, bytes: usize) {
+        self.bodies.set(self.bodies.get() - self.bytes + bytes);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for Share<'_> {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+async fn read_body(mut body: Incoming, limits: Limits, share: &mut Share<'_>) -> Result<Bytes, Response> {
+    let too_large = || Response::text(413, format!("The request is larger than {} bytes.\n", limits.body_bytes));
+    if body.size_hint().lower() > limits.body_bytes as u64 {
         return Err(too_large());
     }
 
-    let mut whole = Vec::new();
+    // A body without room is still read to its end, because its client reads the refusal only then.
+    let (mut whole, mut length) = (Some(Vec::new()), 0);
     while let Some(frame) = poll_fn(|task| Pin::new(&mut body).poll_frame(task)).await {
         let frame = frame.map_err(|_| Response::text(400, "The body of the request is malformed.\n"))?;
         let Some(data) = frame.data_ref() else { continue };
-        if whole.len() + data.len() > bytes_max {
+        length += data.len();
+        if length > limits.body_bytes {
             return Err(too_large());
         }
-        whole.extend_from_slice(data);
+        whole.take_if(|_| length > SMALL_BODY_BYTES && share.bodies.get() + data.len() > limits.all_bodies_bytes);
+        if let Some(whole) = &mut whole {
+            whole.extend_from_slice(data);
+        }
+        share.resize(whole.as_ref().map_or(0, Vec::capacity));
     }
-    Ok(whole.into())
+    whole.map(Bytes::from).ok_or_else(|| Response::text(503, "Too many large requests are open.\n"))
 }
 
 fn encode(response: Response, answering: Rc<()>) -> hyper::Response<Outgoing> {

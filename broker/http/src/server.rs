@@ -179,6 +179,7 @@ fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
 async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, limits: Limits, handler: Rc<Handler>) {
     // The open connections, oldest first.
     let mut open: Vec<(Rc<Connection>, JoinHandle<io::Result<()>>)> = Vec::new();
+    let bodies = Rc::default();
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -192,7 +193,7 @@ async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, limits: Limits, ha
         }
 
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let connection = Rc::new(Connection::new(peer, limits, Rc::clone(&handler)));
+        let connection = Rc::new(Connection::new(peer, limits, Rc::clone(&handler), Rc::clone(&bodies)));
         open.push((Rc::clone(&connection), spawn_local(connection.run(stream, tls.clone()))));
         // Let the new connection read its request before later connections can displace it.
         yield_now().await;

@@ -81,6 +81,18 @@ fn a_handler_has_more_than_the_default_stack() {
 }
 
 #[test]
+fn all_bodies_together_have_a_limit() {
+    let (server, _) = start(Limits { body_bytes: 1 << 20, all_bodies_bytes: 200_000, ..Limits::default() });
+    let post = |length: usize| {
+        rest(send(&server, &format!("POST / HTTP/1.0\r\ncontent-length: {length}\r\n\r\n{}", "x".repeat(length))))
+    };
+    assert!(post(300_000).contains(" 503 "));
+    for _ in 0..5 {
+        assert!(post(90_000).contains(" 200 "), "each body frees its memory");
+    }
+}
+
+#[test]
 fn closes_connections_that_send_or_read_nothing() {
     let (server, _) = start(Limits { body_bytes: 4, read_time: SHORT, ..Limits::default() });
     for request in ["", "GET / HTTP/1.1\r\n", "POST / HTTP/1.1\r\ncontent-length: 4\r\n\r\nf"] {

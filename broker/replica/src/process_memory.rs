@@ -5,14 +5,14 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
-/// The machine's memory, or what a cgroup or `ulimit -v` leaves of it.
+/// The machine's memory, or what a cgroup, `ulimit -v` or `ulimit -d` leaves of it.
 pub fn memory_of_this_process() -> u64 {
     let machine = rustix::system::sysinfo();
     let total = (machine.totalram as u64).saturating_mul(u64::from(machine.mem_unit));
-    let address_space = getrlimit(Resource::As).current;
+    let ulimits = [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current);
     let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let of_cgroups = cgroup_files(&cgroups).into_iter().filter_map(|file| limit(&fs::read_to_string(file).ok()?));
-    of_cgroups.chain(address_space).fold(total, u64::min)
+    of_cgroups.chain(ulimits).fold(total, u64::min)
 }
 
 /// Limits the arenas of glibc's allocator. Call it before the first thread starts.
