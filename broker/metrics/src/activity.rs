@@ -76,6 +76,16 @@ pub struct SchemaRegistry {
     pub bad_records: usize,
     /// The number of ids that name several schemas.
     pub conflicts: usize,
+    /// Why the registry gives out no new ids, and the cure.
+    pub lost_ids: Option<String>,
+    /// A line for each GUID that names two schemas. It has at most 100.
+    pub shared_guids: Vec<String>,
+    /// A line for each version that clients cannot load. It has at most 100.
+    pub unloadable: Vec<String>,
+    /// The memory of its schemas and settings.
+    pub stored_bytes: usize,
+    /// The memory at which it refuses to add more.
+    pub stored_bytes_max: usize,
 }
 
 /// The dead letters of one share group and one partition, while they cannot be written.

@@ -428,7 +428,7 @@ metrics! {
     REGISTRY_AVAILABLE: Gauge "milena_schema_registry_available" []
         "1 if the registry has loaded its topic and can read it.";
     REGISTRY_READ_ONLY: Gauge "milena_schema_registry_read_only" []
-        "1 if it refuses changes because of its topic or of another writer. `milena doctor` says why.";
+        "1 if it refuses changes or new ids because of its topic or of another writer. `milena doctor` says why.";
     REGISTRY_SUBJECTS: Gauge "milena_schema_registry_subjects" []
         "Subjects in the registry.";
     REGISTRY_SCHEMAS: Gauge "milena_schema_registry_schemas" []
@@ -437,6 +437,10 @@ metrics! {
         "Records of its topic that it has skipped: `unknown_key` or `bad`.";
     REGISTRY_CONFLICTS: Gauge "milena_schema_registry_conflicts" []
         "Ids that name several schemas.";
+    REGISTRY_STORED: Gauge "milena_schema_registry_stored_bytes" []
+        "The memory of its schemas and settings.";
+    REGISTRY_STORED_MAX: Gauge "milena_schema_registry_stored_max_bytes" []
+        "The memory at which it refuses to add more.";
 
     // The metrics of kafka_exporter. Exactly one node reports each series.
     BROKERS: Gauge "kafka_brokers" []

@@ -1,5 +1,7 @@
 //! What an id names: a text with its type, references, metadata and rules.
 
+use std::sync::Arc;
+
 use md5::{Digest as _, Md5};
 use milena_schema::{Format, Json};
 
@@ -15,7 +17,8 @@ pub(crate) type Digest = [u8; 16];
 pub(crate) struct Definition {
     /// Another registry may have stored a type that this one cannot parse.
     pub(crate) schema_type: String,
-    pub(crate) text: String,
+    /// The versions of an image share equal texts.
+    pub(crate) text: Arc<str>,
     pub(crate) references: Vec<Link>,
     pub(crate) contract: Contract,
 }
@@ -36,7 +39,7 @@ impl Definition {
         let references = member(value, "references").map_or(Some(&[][..]), Json::as_array);
         Ok(Self {
             schema_type: if schema_type.is_empty() { Format::Avro.name() } else { schema_type }.to_owned(),
-            text: string("schema").ok_or("schema must be a string")?.to_owned(),
+            text: string("schema").ok_or("schema must be a string")?.into(),
             references: references
                 .and_then(|references| references.iter().map(Link::read).collect())
                 .ok_or("references must be a list of objects with name, subject and version")?,
@@ -52,7 +55,7 @@ impl Definition {
             ("references", if references.is_empty() { Json::Null } else { Json::Array(references) }),
             ("metadata", self.contract.metadata.clone().unwrap_or(Json::Null)),
             ("ruleSet", self.contract.rule_set.clone().unwrap_or(Json::Null)),
-            ("schema", self.text.as_str().into()),
+            ("schema", (*self.text).into()),
         ]
     }
 
@@ -83,7 +86,7 @@ impl Definition {
 
     /// The GUID, as Confluent's Java client computes it.
     pub(crate) fn guid(&self) -> Digest {
-        let mut hash = Md5::new_with_prefix(&self.text);
+        let mut hash = Md5::new_with_prefix(&*self.text);
         for link in &self.references {
             hash.update(&link.name);
             hash.update(&link.subject);

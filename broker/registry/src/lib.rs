@@ -2,7 +2,7 @@
 //!
 //! [`Image::apply`] takes the records in the order of the log. [`Image::answer`] changes nothing: it returns a response, and the
 //! records that must be committed before the response is sent.
-//! One id never names two schemas. `docs/schemas-api.md` has the formats.
+//! An id or a GUID never names two schemas. `docs/schemas-api.md` has the formats.
 
 mod answer;
 mod contract;
@@ -18,8 +18,8 @@ mod subject;
 mod tests;
 mod words;
 
-pub use answer::{Outcome, Settings};
-pub use image::{Image, Notes};
+pub use answer::{Need, Outcome, Settings};
+pub use image::{Image, Losses, Notes};
 pub use level::Level;
-pub use request::{Need, Request};
+pub use request::Request;
 pub use response::Response;

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use milena_schema::{Format, Json};
 
-use crate::definition::{Definition, Digest, integer, parse_digest};
+use crate::definition::{Definition, Digest, digest_text, integer, parse_digest};
 use crate::members::{member, number, object};
 use crate::subject::{self, Place};
 use crate::words::Words;
@@ -14,6 +14,7 @@ pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 
 /// The prefix of the subject in a NOOP record that reserves an id.
 const RESERVED: &str = "__milena_id_";
+const LOST_IDS: &str = "__milena_lost_ids";
 const KNOWN_MEMBERS: [&str; 9] =
     ["subject", "version", "id", "schemaType", "references", "metadata", "ruleSet", "schema", "deleted"];
 
@@ -29,6 +30,8 @@ pub(crate) enum Key {
     Context(String),
     /// A context, and an id that must not name another schema. Other registries see a NOOP.
     Reserved(String, i32),
+    /// An operator has accepted that the start of the log is lost. Other registries see a NOOP.
+    LostIds,
     Noop,
     Unknown,
 }
@@ -50,6 +53,7 @@ impl Key {
             "DELETE_SUBJECT" => Self::DeleteSubject(subject?),
             "CLEAR_SUBJECT" => Self::ClearSubject(subject?),
             "CONTEXT" => Self::Context(subject::context_named(key.get("context")?.as_str()?)),
+            "NOOP" if subject.as_deref() == Some(LOST_IDS) => Self::LostIds,
             "NOOP" => {
                 let (context, name) = subject::split(subject.as_deref()?);
                 let id = name.strip_prefix(RESERVED).and_then(|id| id.parse().ok());
@@ -69,6 +73,7 @@ impl Key {
             Self::ClearSubject(scope) => ("CLEAR_SUBJECT", vec![subject(scope)]),
             Self::Context(context) => ("CONTEXT", context_members(context).to_vec()),
             Self::Reserved(context, id) => ("NOOP", vec![subject(&format!("{context}{RESERVED}{id}"))]),
+            Self::LostIds => ("NOOP", vec![subject(LOST_IDS)]),
             Self::Noop | Self::Unknown => ("NOOP", Vec::new()),
         };
         let magic = number(matches!(self, Self::Schema(_)).into());
@@ -104,6 +109,12 @@ pub(crate) struct Version {
 pub(crate) struct Prints {
     pub(crate) plain: Digest,
     pub(crate) normalized: Digest,
+    /// Of the two lists of `Schema::message_indexes`.
+    pub(crate) indexes: [Digest; 2],
+    /// Of a Protobuf descriptor.
+    pub(crate) serialized: Option<Digest>,
+    /// Whether clients cannot load the text.
+    pub(crate) has_flaw: bool,
 }
 
 impl Version {
@@ -121,6 +132,15 @@ impl Version {
         let others = value.as_object()?.iter().filter(|(name, _)| !KNOWN_MEMBERS.contains(&name.as_str()));
         version.others = others.cloned().collect();
         Some(version)
+    }
+
+    /// Sets a GUID. The record has it only if another registry would compute a different one.
+    pub(crate) fn with_guid(mut self, guid: Digest) -> Self {
+        if guid != self.guid {
+            self.guid = guid;
+            self.others.push(("guid".to_owned(), digest_text(guid)));
+        }
+        self
     }
 
     /// Another version with the same id, GUID and text.

@@ -1,6 +1,6 @@
-//! Requests as plain values, and the rights that they need.
+//! Requests as plain values.
 
-use milena_schema::{Json, REFERENCES_MAX};
+use milena_schema::{Json, REFERENCES_MAX, json};
 
 use crate::definition::{Definition, Digest, integer, parse_digest};
 use crate::members::member;
@@ -8,7 +8,8 @@ use crate::record::Kind;
 use crate::response::Response;
 use crate::subject;
 
-const BODY_BYTES_MAX: usize = 4 << 20;
+/// Maximum memory of a parsed body.
+const BODY_BYTES_MAX: usize = 6 << 20;
 
 /// A request to the REST API.
 #[derive(Debug, Clone)]
@@ -17,21 +18,6 @@ pub struct Request {
     /// The context, if the path begins with `/contexts/NAME`.
     pub(crate) context: Option<String>,
     query: Vec<(String, String)>,
-}
-
-/// A right that the caller must have.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Need {
-    /// Any login.
-    Login,
-    /// Describe on this topic.
-    Describe(String),
-    /// Write on this topic.
-    Write(String),
-    /// AlterConfigs on this topic.
-    AlterConfigs(String),
-    /// AlterConfigs on the cluster.
-    AlterCluster,
 }
 
 #[derive(Debug, Clone)]
@@ -53,6 +39,8 @@ pub(crate) enum Route {
     GetSetting(Kind, String),
     PutSetting(Kind, String, Json),
     DeleteSetting(Kind, String),
+    /// Continues above the lost ids, or above this id.
+    SkipIds(Option<i32>),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -87,6 +75,8 @@ pub(crate) enum Which {
 pub(crate) struct Offer {
     pub(crate) definition: Definition,
     pub(crate) id: Option<i32>,
+    /// The GUID that an import brings.
+    pub(crate) guid: Option<Digest>,
     pub(crate) version: Option<i32>,
 }
 
@@ -114,35 +104,9 @@ impl Request {
         Ok(Self { route, context, query })
     }
 
-    /// The permissions that the caller needs, all of them. There is at least one.
-    pub fn needs(&self) -> Vec<Need> {
-        let topic = |subject: &str| subject::topic(subject).to_owned();
-        let alter = |scope: &str| {
-            if subject::is_context(scope) { Need::AlterCluster } else { Need::AlterConfigs(topic(scope)) }
-        };
-        let with_references = |need: Need, subject: &str, offer: &Offer| {
-            let targets = offer.definition.references.iter().map(|link| Need::Describe(topic(&link.target(subject).0)));
-            [need].into_iter().chain(targets).collect()
-        };
-        match &self.route {
-            Route::Read(subject, Read::LookUp(offer) | Read::Compatibility(_, offer)) => {
-                with_references(Need::Describe(topic(subject)), subject, offer)
-            }
-            Route::Register(subject, offer) => with_references(Need::Write(topic(subject)), subject, offer),
-            Route::GetSetting(_, scope) if subject::is_context(scope) => vec![Need::Login],
-            Route::Read(subject, _) | Route::GetSetting(_, subject) => vec![Need::Describe(topic(subject))],
-            Route::Delete(subject, _) => vec![Need::AlterConfigs(topic(subject))],
-            Route::PutSetting(_, scope, _) | Route::DeleteSetting(_, scope) => vec![alter(scope)],
-            Route::DeleteContext(_) => vec![Need::AlterCluster],
-            Route::Root
-            | Route::Types
-            | Route::Contexts
-            | Route::Schemas
-            | Route::Subjects
-            | Route::Id(..)
-            | Route::Guid(_)
-            | Route::IdsOfGuid(_) => vec![Need::Login],
-        }
+    /// Estimates the memory that [`Request::parse`] takes for a body.
+    pub fn weight(body: &[u8]) -> usize {
+        json::weight(body).min(BODY_BYTES_MAX)
     }
 
     /// Whether the request can write records. Registering a known schema writes none, and succeeds in a read-only registry too.
@@ -154,6 +118,7 @@ impl Request {
                 | Route::PutSetting(..)
                 | Route::DeleteSetting(..)
                 | Route::DeleteContext(_)
+                | Route::SkipIds(_)
         )
     }
 
@@ -181,6 +146,8 @@ fn route(method: &str, segments: &[&str], context: &str, body: &[u8]) -> Result<
         ("GET" | "POST", [""]) => Route::Root,
         ("GET", ["contexts"]) => Route::Contexts,
         ("DELETE", ["contexts", context]) => Route::DeleteContext(subject::context_named(context)),
+        ("POST", ["ids", "skip"]) if body.is_empty() => Route::SkipIds(None),
+        ("POST", ["ids", "skip"]) => Route::SkipIds(integer_in(&json_object(body)?, "highestId")?),
         ("GET", ["schemas"]) => Route::Schemas,
         ("GET", ["schemas", "types"]) => Route::Types,
         ("GET", ["schemas", "ids", id]) => by_id(id, IdPart::Whole)?,
@@ -250,17 +217,24 @@ fn offer(body: &[u8]) -> Result<Offer, Response> {
             return Err(Response::unprocessable(format!("{name} is not supported. Write the tags into the schema.")));
         }
     }
-    let number = |name: &str| {
-        let invalid = || Response::unprocessable(format!("{name} must be an integer of 32 bits"));
-        member(&body, name).map(|value| integer(value).ok_or_else(invalid)).transpose()
-    };
+    let number = |name: &str| integer_in(&body, name);
     let (id, version) = (number("id")?.filter(|id| *id >= 0), number("version")?.filter(|version| *version > 0));
-    Ok(Offer { definition, id, version })
+    let guid = body.get("guid").and_then(Json::as_str).and_then(parse_digest);
+    Ok(Offer { definition, id, guid, version })
+}
+
+fn integer_in(body: &Json, name: &str) -> Result<Option<i32>, Response> {
+    let invalid = || Response::unprocessable(format!("{name} must be an integer of 32 bits"));
+    member(body, name).map(|value| integer(value).ok_or_else(invalid)).transpose()
 }
 
 fn json_object(body: &[u8]) -> Result<Json, Response> {
-    if body.len() > BODY_BYTES_MAX {
-        return Err(Response::error(413, 413, format!("The request has more than {BODY_BYTES_MAX} bytes")));
+    if json::weight(body) > BODY_BYTES_MAX {
+        return Err(Response::error(
+            413,
+            413,
+            format!("The request would take more than {BODY_BYTES_MAX} bytes of memory"),
+        ));
     }
     match Json::from_bytes(body) {
         Ok(object @ Json::Object(_)) => Ok(object),

@@ -20,9 +20,9 @@ use milena_metadata::acl::{AclOperation, ResourceType};
 use milena_metadata::authorizer::Action;
 use milena_metadata::decide::OFFSETS_TOPIC;
 use milena_metadata::image::MetadataImage;
-use milena_protocol::errors;
 use milena_protocol::principal::Principal;
 use milena_protocol::records::BatchBuilder;
+use milena_protocol::{Codec, Level, errors};
 use milena_replica::brokers::SCHEMA_LOG;
 use tokio::time::sleep;
 
@@ -57,6 +57,8 @@ pub enum Appended {
     Conflict,
     /// The records may or may not be committed, for this reason.
     Unknown(String),
+    /// Nothing was appended, because the topic does not take a batch of this size. The text has the cure.
+    TooLarge(String),
 }
 
 /// A user of the registry.
@@ -104,11 +106,23 @@ pub async fn append(
     patience: Duration,
 ) -> Result<Appended, Failure> {
     leader_of(node)?;
-    let (mut batch, now) = (BatchBuilder::new(), node.now());
-    for (key, value) in records {
-        batch.append(now, Some(key.as_slice()), value.as_deref(), []);
+    let (name, now) = (node.config.schema_topic(), node.now());
+    let build = |mut batch: BatchBuilder| {
+        for (key, value) in records {
+            batch.append(now, Some(key.as_slice()), value.as_deref(), []);
+        }
+        batch.build().map_err(|error| Failure::lasting(error.to_string()))
+    };
+    // A record escapes its schema, which can double its size. Every client can read gzip.
+    let limit = node.log_config(&node.image(), name).max_message_bytes as usize;
+    let mut batch = build(BatchBuilder::new())?;
+    if batch.len() > limit {
+        batch = build(BatchBuilder::new().compression(Codec::Gzip, Level::DEFAULT))?;
     }
-    let batch = batch.build().map_err(|error| Failure::lasting(error.to_string()))?;
+    if batch.len() > limit {
+        let cure = format!("Raise max.message.bytes of the topic {name}, which is {limit}");
+        return Ok(Appended::TooLarge(format!("The change has {} bytes in the topic. {cure}.", batch.len())));
+    }
 
     let question = Question::Append { at, broker: node.id, patience_ms: patience.as_millis() as u64 };
     match ask(node, || leader_of(node), question, &batch, APPEND_TIMEOUT).await {

@@ -1,13 +1,15 @@
 //! The schema registry of this node: Confluent's REST API on a port and a thread of its own.
 //!
-//! A request passes `gate`, which applies `policy`, `logins` and the ACLs. `store` then answers it from its copy of the topic.
+//! A request passes `gate`, which applies `policy` and `logins`. `store` then answers it from its copy of the topic, with the ACLs of `rights`.
 //! `milena_registry` decides, and `milena_server::schemas` reads and appends.
 
 mod gate;
 mod load;
 mod logins;
 mod policy;
+mod rights;
 mod room;
+mod state;
 mod store;
 
 use std::io;
@@ -19,6 +21,7 @@ use milena_http::{Address, Bound, Limits, Server};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 use milena_metrics::activity::SchemaRegistry;
 use milena_registry::Level;
+use milena_replica::process_memory::memory_of_this_process;
 use milena_server::node::Node;
 use milena_tls::Tls;
 use tokio::runtime::Handle;
@@ -28,7 +31,7 @@ use super::keys::{self, choice, invalid, value};
 use gate::Gate;
 use logins::Logins;
 use policy::{Anonymous, Entry};
-use room::Room;
+use room::{Budget, Room};
 use store::Store;
 
 /// The key that turns the registry on.
@@ -96,11 +99,17 @@ impl RegistryPort {
         *node.schema_registry.lock() = Some(SchemaRegistry::default());
 
         let (node, runtime) = (Arc::clone(node), Handle::current());
-        let limits = Limits { connections: CONNECTIONS_MAX, body_bytes: BODY_BYTES_MAX, ..Limits::default() };
+        let budget = Budget::of(memory_of_this_process());
+        let limits = Limits {
+            connections: CONNECTIONS_MAX,
+            body_bytes: BODY_BYTES_MAX,
+            all_bodies_bytes: budget.bodies,
+            ..Limits::default()
+        };
         let server = bound.serve("schemas", limits, move || {
-            let store = Rc::new(Store::new(Arc::clone(&node), runtime, compatibility));
+            let store = Rc::new(Store::new(Arc::clone(&node), runtime, compatibility, budget));
             tokio::task::spawn_local(Rc::clone(&store).follow());
-            let gate = Rc::new(Gate { logins: Logins::new(Arc::clone(&node)), node, entry, store, room: Room::new() });
+            let gate = Rc::new(Gate { logins: Logins::new(node), entry, store, room: Room::new(budget) });
             move |request| Rc::clone(&gate).answer(request)
         })?;
         tracing::info!(target: "milena", "Schema registry: {address}");

@@ -13,11 +13,32 @@ kinds! {
         consequence: "The registry serves only reads. Records cannot be decoded once their schema is lost.",
         cure: "Correct the topic as the evidence says.",
     }
+    REGISTRY_LOST_IDS "registry-lost-ids" Error {
+        title: "The topic of the schema registry has lost its first records",
+        consequence: "The registry gives out no new ids, because records may use the lost ones. A broker that has run \
+            since before the loss serves the lost schemas until it restarts.",
+        cure: "Save GET /schemas?deleted=true of such a broker. Import the lost schemas, and send POST /ids/skip.",
+    }
     REGISTRY_CONFLICTS "registry-conflicts" Error {
         title: "The topic of the schema registry gives one id to several schemas",
         consequence: "Consumers may decode records with the wrong schema.",
         cure: "Stop every other writer of the topic. Read the topic with console-consumer to find the id, and \
             register the affected schemas again.",
+    }
+    REGISTRY_SHARED_GUIDS "registry-shared-guids" Warning {
+        title: "The schema registry has GUIDs that name two schemas",
+        consequence: "Consumers cannot decode a record that has such a GUID in its header. Ids are not affected.",
+        cure: "Delete both versions softly, and register them again. They then get GUIDs of their own.",
+    }
+    REGISTRY_UNLOADABLE "registry-unloadable-schemas" Warning {
+        title: "The schema registry has texts that clients cannot load",
+        consequence: "Consumers may fail at the records that have these ids.",
+        cure: "Delete each version softly, and register its schema again. It then gets a new id for new records.",
+    }
+    REGISTRY_FULL "registry-full" Warning {
+        title: "A schema registry has used nine tenths of its memory",
+        consequence: "It refuses new schemas and settings once it is full.",
+        cure: "Give the broker more memory, or delete schemas permanently.",
     }
     REGISTRY_BAD_RECORDS "registry-bad-records" Warning {
         title: "The topic of the schema registry has records that cannot be parsed",

@@ -123,8 +123,8 @@ impl Call<'_> {
     /// The records that delete a version permanently: first the reservation of its id, then the tombstone.
     fn erased(&self, version: &Version) -> Vec<Record> {
         let named = self.image.named(version.context(), version.id).unwrap_or(version);
-        let fingerprint = self.image.fingerprint(named.subject(), &named.definition);
-        let mut records = self.image.reservation((version.context().to_owned(), version.id), fingerprint, self.now_ms);
+        let id = (version.context().to_owned(), version.id);
+        let mut records = self.image.reserving(id, self.image.reservation_of(named), self.now_ms);
         records.extend(self.image.records(&Key::Schema(version.place.clone()), None));
         records
     }

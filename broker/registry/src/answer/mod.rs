@@ -4,6 +4,7 @@ mod compatibility;
 mod delete;
 mod read;
 mod register;
+mod rights;
 mod search;
 mod settings;
 
@@ -11,10 +12,12 @@ use milena_schema::Json;
 
 use crate::image::Image;
 use crate::level::Level;
+use crate::members::{number, object};
 use crate::record::{Record, Version};
 use crate::request::{Read, Request, Route, Which};
 use crate::response::Response;
 use crate::subject;
+pub use rights::Need;
 
 /// What an answer depends on, besides the image.
 pub struct Settings<'a> {
@@ -26,6 +29,10 @@ pub struct Settings<'a> {
     pub forced_stop_ms: Option<i64>,
     /// Whether the caller may describe a topic. Lists leave out the subjects of other topics.
     pub may_describe: &'a dyn Fn(&str) -> bool,
+    /// Refuses unless the caller has a right.
+    pub authorize: &'a dyn Fn(&Need) -> Result<(), Response>,
+    /// Maximum size of a list in an answer.
+    pub list_bytes_max: usize,
 }
 
 /// The result of a request.
@@ -41,10 +48,12 @@ pub struct Outcome {
 type Decision = Result<(Json, Vec<Record>), Response>;
 
 impl Image {
-    /// Answers a request. The caller has checked [`Request::needs`].
+    /// Answers a request of a caller who has logged in.
     pub fn answer(&self, request: &Request, settings: &Settings<'_>, now_ms: i64) -> Outcome {
         let call = Call { image: self, request, settings, now_ms };
-        call.outcome().unwrap_or_else(|response| Outcome { response, records: Vec::new() })
+        let outcome = call.outcome().unwrap_or_else(|response| Outcome { response, records: Vec::new() });
+        self.trim_cache();
+        outcome
     }
 }
 
@@ -58,22 +67,36 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn outcome(&self) -> Result<Outcome, Response> {
+        if let Some(response) = self.answer_if_shared() {
+            return Ok(Outcome { response, records: Vec::new() });
+        }
+        self.authorize()?;
         let response = match &self.request.route {
             Route::Root => Response::ok("{}"),
             Route::Types => Response::ok(r#"["JSON","PROTOBUF","AVRO"]"#),
-            Route::Contexts => self.contexts(),
-            Route::Schemas => self.schemas(),
-            Route::Subjects => self.subjects(),
+            Route::Contexts => self.contexts()?,
+            Route::Schemas => self.schemas()?,
+            Route::Subjects => self.subjects()?,
             Route::Id(id, part) => self.by_id(*id, *part)?,
             Route::Guid(guid) => self.by_guid(*guid)?,
             Route::IdsOfGuid(guid) => self.ids_of_guid(*guid)?,
             Route::Read(subject, read) => self.of_subject(&self.behind_alias(subject)?, read)?,
             Route::GetSetting(kind, scope) => Response::ok(self.get_setting(*kind, scope)?),
-            Route::Register(subject, offer) => return self.write(self.register(subject, offer)),
+            Route::Register(subject, offer) => return self.write(self.with_room(self.register(subject, offer))),
             Route::Delete(subject, None) => return self.write(self.delete_subject(subject)),
             Route::Delete(subject, Some(which)) => return self.write(self.delete_version(subject, *which)),
             Route::DeleteContext(context) => return self.write(self.delete_context(context)),
-            Route::PutSetting(kind, scope, body) => return self.write(self.put_setting(*kind, scope, body)),
+            // An operator must be able to set the global mode of a full registry.
+            Route::PutSetting(kind, scope, body) if scope.is_empty() => {
+                return self.write(self.put_setting(*kind, scope, body));
+            }
+            Route::PutSetting(kind, scope, body) => {
+                return self.write(self.with_room(self.put_setting(*kind, scope, body)));
+            }
+            Route::SkipIds(given) => {
+                let (highest, records) = self.image.skip_lost_ids(*given, self.now_ms);
+                return self.write(Ok((object([("highestId", number(highest))]), records)));
+            }
             Route::DeleteSetting(kind, scope) => return self.write(self.delete_setting(*kind, scope)),
         };
         Ok(Outcome { response, records: Vec::new() })
@@ -85,11 +108,23 @@ impl<'a> Call<'a> {
             Read::Versions => self.version_numbers(subject)?,
             Read::Version(which) => Response::ok(self.describe(version(which)?)?),
             Read::Text(which) => Response::ok(self.shown(version(which)?)?.text),
-            Read::Referrers(which) => self.referrers(self.version(subject, *which, true)?),
+            Read::Referrers(which) => self.referrers(self.version(subject, *which, true)?)?,
             Read::WithMetadata => Response::ok(self.describe(self.with_metadata(subject)?)?),
             Read::LookUp(offer) => Response::ok(self.describe(self.look_up(subject, offer)?)?),
             Read::Compatibility(which, offer) => Response::ok(self.test_compatibility(subject, *which, offer)?),
         })
+    }
+
+    /// Refuses records that do not fit into the memory budget.
+    fn with_room(&self, decision: Decision) -> Decision {
+        let (body, records) = decision?;
+        if self.image.has_room_for(&records) {
+            return Ok((body, records));
+        }
+        let (stored, limit) = self.image.stored_bytes();
+        Err(Response::not_permitted(format!(
+            "The registry is full: its schemas and settings take {stored} of {limit} bytes. Delete schemas permanently, or give the broker more memory."
+        )))
     }
 
     fn write(&self, decision: Decision) -> Result<Outcome, Response> {

@@ -1,6 +1,7 @@
 //! Lists, and schemas by id, GUID and version.
 
 use std::collections::BTreeSet;
+use std::fmt::Write as _;
 
 use milena_schema::{Format, Json};
 
@@ -13,13 +14,13 @@ use crate::response::Response;
 use crate::subject::{self, ANY_CONTEXT};
 
 impl<'a> Call<'a> {
-    pub(super) fn contexts(&self) -> Response {
+    pub(super) fn contexts(&self) -> Result<Response, Response> {
         let names: BTreeSet<&str> = self.image.contexts().into_iter().map(subject::name_of_context).collect();
         let prefix = self.request.parameter("contextPrefix").unwrap_or_default();
         self.page(names.into_iter().filter(|name| name.starts_with(prefix)), Json::from)
     }
 
-    pub(super) fn subjects(&self) -> Response {
+    pub(super) fn subjects(&self) -> Result<Response, Response> {
         let mut subjects: Vec<&str> = self.with_prefix().map(Version::subject).collect();
         subjects.dedup();
         if self.request.has("deletedOnly") {
@@ -28,7 +29,7 @@ impl<'a> Call<'a> {
         self.page(subjects.into_iter().filter(|subject| self.may_see(subject)), Json::from)
     }
 
-    pub(super) fn schemas(&self) -> Response {
+    pub(super) fn schemas(&self) -> Result<Response, Response> {
         let mut versions: Vec<&Version> = self.with_prefix().collect();
         if self.request.has("latestOnly") {
             versions.reverse();
@@ -43,10 +44,10 @@ impl<'a> Call<'a> {
         let is_listed = self.filter_of_deleted();
         let mut versions = self.image.versions(subject).filter(|version| is_listed(version)).peekable();
         versions.peek().ok_or_else(|| Response::no_subject(subject))?;
-        Ok(self.page(versions, |version| number(version.number())))
+        self.page(versions, |version| number(version.number()))
     }
 
-    pub(super) fn referrers(&self, version: &Version) -> Response {
+    pub(super) fn referrers(&self, version: &Version) -> Result<Response, Response> {
         let referrers = self.image.referrers(&version.place).filter(|referrer| !referrer.is_deleted);
         self.page(referrers.map(|referrer| referrer.id).collect::<BTreeSet<_>>().into_iter(), number)
     }
@@ -76,12 +77,12 @@ impl<'a> Call<'a> {
         let subjects = || uses().map(Version::subject).collect::<BTreeSet<_>>().into_iter();
         Ok(match part {
             IdPart::Text => Response::ok(self.shown(named)?.text),
-            IdPart::Subjects => self.page(subjects(), Json::from),
+            IdPart::Subjects => self.page(subjects(), Json::from)?,
             IdPart::Versions => {
                 let places: BTreeSet<_> = uses().map(|version| &version.place).collect();
                 self.page(places.into_iter(), |(subject, version)| {
                     object([("subject", subject.as_str().into()), ("version", number(*version))])
-                })
+                })?
             }
             IdPart::Whole => {
                 let mut body = self.without_subject(named)?;
@@ -104,6 +105,14 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn by_guid(&self, guid: Digest) -> Result<Response, Response> {
+        if let Some(rivals) = self.image.rivals_for(guid) {
+            let [one, other] =
+                rivals.map(|it| format!("the id {} of the context {}", it.id, subject::name_of_context(it.context())));
+            let message = format!(
+                "The GUID names two different schemas: {one}, and {other}. Delete one of them permanently to choose the other."
+            );
+            return Err(Response::error(409, 40901, message));
+        }
         let version = self.image.with_guid(guid).next().ok_or_else(Response::no_schema)?;
         self.without_subject(version).map(Response::ok)
     }
@@ -111,9 +120,9 @@ impl<'a> Call<'a> {
     pub(super) fn ids_of_guid(&self, guid: Digest) -> Result<Response, Response> {
         let ids: BTreeSet<_> = self.image.with_guid(guid).map(|version| (version.context(), version.id)).collect();
         ids.first().ok_or_else(Response::no_schema)?;
-        Ok(self.page(ids.into_iter(), |(context, id)| {
+        self.page(ids.into_iter(), |(context, id)| {
             object([("context", subject::name_of_context(context).into()), ("id", number(id))])
-        }))
+        })
     }
 
     pub(super) fn describe(&self, version: &Version) -> Result<Json, Response> {
@@ -125,7 +134,7 @@ impl<'a> Call<'a> {
         let mut definition = version.definition.clone();
         if self.wants_serialized() && definition.format() == Some(Format::Protobuf) {
             let schema = self.image.parsed(version).map_err(Response::invalid_schema)?;
-            definition.text = schema.serialized().unwrap_or(definition.text);
+            definition.text = schema.serialized().map_or(definition.text, Into::into);
         }
         // A GUID does not tell the client in which context the references are.
         if self.request.parameter("referenceFormat") == Some("qualified")
@@ -184,10 +193,19 @@ impl<'a> Call<'a> {
     }
 
     /// The items that `offset` and `limit` select, as a list.
-    fn page<T>(&self, items: impl Iterator<Item = T>, to_json: impl Fn(T) -> Json) -> Response {
+    fn page<T>(&self, items: impl Iterator<Item = T>, to_json: impl Fn(T) -> Json) -> Result<Response, Response> {
         let count = |name| self.request.parameter(name).and_then(|count| count.parse::<usize>().ok());
         let limit = count("limit").filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        Response::ok(Json::Array(items.skip(count("offset").unwrap_or(0)).take(limit).map(to_json).collect()))
+        let mut body = "[".to_owned();
+        for (index, item) in items.skip(count("offset").unwrap_or(0)).take(limit).enumerate() {
+            _ = write!(body, "{}{}", if index == 0 { "" } else { "," }, to_json(item));
+            if body.len() > self.settings.list_bytes_max {
+                let message =
+                    format!("The list is too large after {index} items. Ask for parts of it with offset and limit.");
+                return Err(Response::unprocessable(message));
+            }
+        }
+        Ok(Response { status: 200, body: body + "]" })
     }
 }
 

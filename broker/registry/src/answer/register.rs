@@ -4,27 +4,22 @@ use milena_schema::TEXT_BYTES_MAX;
 
 use super::search::{Likeness, Sought};
 use super::settings::{IMPORT, READWRITE};
-use super::{Call, Decision};
+use super::{Call, Decision, Need};
 use crate::contract::Contract;
 use crate::definition::{Definition, digest};
+use crate::image::{Reservation, SKIPPED_IDS};
 use crate::members::object;
 use crate::record::{Key, Record, Version, context_members};
 use crate::request::Offer;
 use crate::response::Response;
 use crate::subject;
 
-/// How many ids are left to the source of a mirror that was stopped by force.
-const SKIPPED_IDS: i32 = 100_000;
-
 impl<'a> Call<'a> {
     pub(super) fn register(&self, name: &str, offer: &Offer) -> Decision {
         let subject = &*self.behind_alias(name)?;
         let sought = self.sought(subject, offer)?;
         let mode = self.mode(subject);
-        // Some clients send 0 for no id.
-        let id = offer.id.filter(|id| *id > 0 || mode == IMPORT);
-        let is_import = mode == IMPORT && id.is_some();
-        if let Some(known) = self.known(&sought, id, offer.version) {
+        if let Some(known) = self.known(&sought, offer) {
             return Ok((self.describe(known)?, Vec::new()));
         }
 
@@ -38,8 +33,8 @@ impl<'a> Call<'a> {
             return Err(Response::error(422, 42208, format!("The specified subject '{subject}' is not valid.")));
         }
         self.check_writable(subject)?;
-        match id {
-            Some(id) if is_import => self.import(&sought, id, offer.version),
+        match self.asked_id(subject, offer) {
+            Some(id) if mode == IMPORT => self.import(&sought, id, offer),
             Some(_) => Err(Response::not_permitted(format!("Subject {subject} is not in import mode"))),
             None if mode == READWRITE => self.add(&sought, offer.version),
             None => Err(Response::not_permitted(format!(
@@ -48,8 +43,14 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Some clients send 0 for no id.
+    fn asked_id(&self, subject: &str, offer: &Offer) -> Option<i32> {
+        offer.id.filter(|id| *id > 0 || self.mode(subject) == IMPORT)
+    }
+
     /// The existing version that matches the schema that the client registers.
-    fn known(&self, sought: &Sought<'_>, id: Option<i32>, number: Option<i32>) -> Option<&'a Version> {
+    pub(super) fn known(&self, sought: &Sought<'_>, offer: &Offer) -> Option<&'a Version> {
+        let (id, number) = (self.asked_id(sought.subject, offer), offer.version);
         let versions: Vec<&Version> = self
             .newest(sought.subject, false)
             .filter(|version| id.is_none_or(|id| id == version.id))
@@ -86,6 +87,7 @@ impl<'a> Call<'a> {
             )));
         }
         self.check_compatibility(subject, &schema, &contract)?;
+        drop(schema);
 
         let new = Definition { contract: contract.numbered(number), ..printed(sought)? };
         let place = (subject.to_owned(), number);
@@ -93,14 +95,16 @@ impl<'a> Call<'a> {
             return self.store(&twin.copied_to(place));
         }
         let (id, skipped) = self.new_id(subject::context(subject))?;
-        let (body, records) = self.store(&Version::new(place, id, new))?;
+        let guid = self.image.new_guid(subject, &new);
+        let (body, records) = self.store(&Version::new(place, id, new).with_guid(guid))?;
         Ok((body, [skipped, records].concat()))
     }
 
     /// Imports a schema with a given id. The text normally stays unchanged, so that the GUID stays the same.
-    fn import(&self, sought: &Sought<'_>, id: i32, number: Option<i32>) -> Decision {
+    fn import(&self, sought: &Sought<'_>, id: i32, offer: &Offer) -> Decision {
+        self.require(&Need::AlterCluster)?;
         let (subject, context) = (sought.subject, subject::context(sought.subject));
-        let place = (subject.to_owned(), number.map_or_else(|| self.next_number(subject), Ok)?);
+        let place = (subject.to_owned(), offer.version.map_or_else(|| self.next_number(subject), Ok)?);
         let printed = printed(sought)?;
         let is_printed = sought.definition.is_serialized() || self.request.has("normalize");
         let mut definition = if is_printed { &printed } else { &sought.definition };
@@ -108,12 +112,12 @@ impl<'a> Call<'a> {
         let taken = |reason: &str| {
             Response::not_permitted(format!("Overwrite new schema with id {id} is not permitted. {reason}"))
         };
-        let named = self.image.named(context, id);
+        let (named, reserved) = (self.image.named(context, id), self.image.reserved(context, id));
         if let Some(named) = named {
             let contract = definition.contract.canonical();
             let same = self.find(sought, &[named], Likeness::Normalized, &|stored| stored.canonical() == contract);
             same.ok_or_else(|| taken("The id names another schema."))?;
-        } else if let Some(fingerprint) = self.image.reserved(context, id) {
+        } else if let Some(Reservation { fingerprint, .. }) = reserved {
             let mut spellings = [&sought.definition, &printed].into_iter();
             let same = spellings.find(|spelling| self.image.fingerprint(subject, spelling) == fingerprint);
             definition = same.ok_or_else(|| taken("The id has named another schema, which records may still use."))?;
@@ -129,7 +133,12 @@ impl<'a> Call<'a> {
                 format!("Version {} of subject {subject} has another schema or id", place.1),
             )),
             (_, Some(named)) => self.store(&named.copied_to(place)),
-            (_, None) => self.store(&Version::new(place, id, definition.clone())),
+            (_, None) => {
+                // Records may have the GUID that the id had before, here or in the source.
+                let guid = reserved.and_then(|reserved| reserved.guid).map(|(guid, _)| guid).or(offer.guid);
+                let guid = guid.unwrap_or_else(|| self.image.imported_guid(subject, definition));
+                self.store(&Version::new(place, id, definition.clone()).with_guid(guid))
+            }
         }
     }
 
@@ -144,19 +153,30 @@ impl<'a> Call<'a> {
     }
 
     fn next_number(&self, subject: &str) -> Result<i32, Response> {
-        let last = self.image.stored_numbers(subject).next_back().unwrap_or(0).max(0);
+        // A reference to a lost version must not come to name another schema.
+        let last = self
+            .image
+            .stored_numbers(subject)
+            .next_back()
+            .max(self.image.highest_referenced(subject))
+            .unwrap_or(0)
+            .max(0);
         last.checked_add(1)
             .ok_or_else(|| Response::not_permitted(format!("Subject {subject} has the highest possible version")))
     }
 
     /// The next id, and the record of a gap before it. After an import of the highest possible id, new ids count downwards.
     fn new_id(&self, context: &str) -> Result<(i32, Vec<Record>), Response> {
+        if let Some(reason) = self.image.lost_ids() {
+            return Err(Response::not_permitted(format!("The registry gives out no new ids: {reason}.")));
+        }
         let (mut highest, mut records) = (self.image.highest_id(context), Vec::new());
         let stop = self.settings.forced_stop_ms.map(|ms| digest(&format!("forced stop at {ms}")));
         if let Some(stop) = stop.filter(|stop| !self.image.has_reservation(context, *stop))
             && let Some(last) = highest.checked_add(SKIPPED_IDS)
         {
-            (highest, records) = (last, self.image.reservation((context.to_owned(), last), stop, self.now_ms));
+            let gap = Reservation { fingerprint: stop, guid: None };
+            (highest, records) = (last, self.image.reserving((context.to_owned(), last), gap, self.now_ms));
         }
 
         let is_free =
@@ -174,5 +194,5 @@ fn printed(sought: &Sought<'_>) -> Result<Definition, Response> {
             "as the registry prints it, it has more than {TEXT_BYTES_MAX} bytes"
         )));
     }
-    Ok(Definition { text, ..sought.definition.clone() })
+    Ok(Definition { text: text.into(), ..sought.definition.clone() })
 }

@@ -9,13 +9,14 @@ use milena_schema::{Format, Json, Origin, Schema};
 use super::Call;
 use crate::contract::Contract;
 use crate::definition::Definition;
+use crate::image::Parsed;
 use crate::record::{Prints, Version};
 use crate::request::{Offer, Which};
 use crate::response::Response;
 use crate::subject;
 use crate::words::Words;
 
-/// Maximum number of other subjects' schemas that one registration parses.
+/// Maximum number of stored schemas that one step of a registration parses.
 const CANDIDATES_MAX: usize = 64;
 
 /// A client's schema for one subject.
@@ -24,7 +25,7 @@ pub(super) struct Sought<'a> {
     /// The definition with the client's text, metadata and rules.
     pub(super) definition: Definition,
     /// The result of parsing. A text that cannot be parsed still matches an identical stored text.
-    pub(super) parsed: Result<(Schema, Prints), Response>,
+    pub(super) parsed: Result<(Parsed, Prints), Response>,
     pub(super) normalize: bool,
 }
 
@@ -36,11 +37,13 @@ pub(super) enum Likeness {
     /// The texts differ only in that the stored one has sorted keys, as Karapace writes them.
     Sorted,
     Normalized,
+    /// A client's print of a Protobuf schema: its message indexes may differ, or it lacks the options that no descriptor has.
+    Reprinted,
 }
 
 impl Sought<'_> {
     pub(super) fn schema(&self) -> Result<&Schema, Response> {
-        self.parsed.as_ref().map(|(schema, _)| schema).map_err(Response::clone)
+        self.parsed.as_ref().map(|(schema, _)| &**schema).map_err(Response::clone)
     }
 
     /// The loosest match at which a registration reuses a stored version.
@@ -68,13 +71,34 @@ impl<'a> Call<'a> {
     }
 
     /// Parses a schema as a new version. Confluent's registry checks Avro's defaults only when it normalises, and producers rely on that.
-    pub(super) fn checked(&self, sought: &Sought<'_>) -> Result<Schema, Response> {
+    pub(super) fn checked(&self, sought: &Sought<'_>) -> Result<Parsed, Response> {
         let origin = match self.config(sought.subject, "validateNewSchemas") {
             Some(Json::Bool(false)) => Origin::NewWithAnyNames,
             _ if sought.normalize => Origin::New,
             _ => Origin::NewWithAnyDefaults,
         };
-        self.image.parse(sought.subject, &sought.definition, origin).map_err(Response::invalid_schema)
+        let parse = |origin| self.image.parse(sought.subject, &sought.definition, origin);
+        let invalid = sought.schema().map(Schema::invalid_names).unwrap_or_default();
+        if invalid.is_empty() || origin == Origin::NewWithAnyNames {
+            return parse(origin).map_err(Response::invalid_schema);
+        }
+
+        // An older registry has accepted such names, and their subjects must be able to evolve.
+        let mut new: BTreeSet<&str> = invalid.into_iter().collect();
+        for version in self.newest(sought.subject, true).take(CANDIDATES_MAX) {
+            let Ok(old) = self.image.parsed(version) else { continue };
+            for name in old.invalid_names() {
+                new.remove(name);
+            }
+            if new.is_empty() {
+                return parse(Origin::NewWithAnyNames).map_err(Response::invalid_schema);
+            }
+        }
+        Err(Response::invalid_schema(format!(
+            "the name {:?} is invalid: use letters, digits and _, and no digit first. To allow it, set validateNewSchemas \
+             to false in the config of the subject or the registry",
+            format!("{:.100}", new.first().unwrap_or(&""))
+        )))
     }
 
     /// Looks a schema up in a subject.
@@ -87,7 +111,7 @@ impl<'a> Call<'a> {
         versions.sort_by_key(|version| version.is_deleted);
 
         let (given, completed) = (&sought.definition.contract, self.completed(&sought));
-        let find = |fits: &dyn Fn(&Contract) -> bool| self.find(&sought, &versions, Likeness::Normalized, fits);
+        let find = |fits: &dyn Fn(&Contract) -> bool| self.find(&sought, &versions, Likeness::Reprinted, fits);
         let found = find(&|stored| given.finds(stored))
             .or_else(|| find(&|stored| completed.finds(stored) || given.or(stored).finds(stored)));
         found.ok_or_else(|| sought.schema().err().unwrap_or_else(Response::no_schema))
@@ -108,14 +132,15 @@ impl<'a> Call<'a> {
             .filter(|version| fits(&version.definition.contract) && self.image.owns_id(version))
             .copied()
             .collect();
-        let degrees = [Likeness::Text, Likeness::Printed, Likeness::Sorted, Likeness::Normalized];
+        let degrees = [Likeness::Text, Likeness::Printed, Likeness::Sorted, Likeness::Normalized, Likeness::Reprinted];
         let mut degrees = degrees.into_iter().filter(|degree| *degree <= least);
         degrees.find_map(|degree| fitting.iter().find(|version| self.is_alike(sought, version, degree)).copied())
     }
 
     /// Finds a version in the same context whose id the new version can share. `new` is the definition to store otherwise.
     pub(super) fn find_in_context(&self, sought: &Sought<'_>, new: &Definition) -> Option<&'a Version> {
-        let required = Words::required(new.words(), sought.definition.words());
+        let compared = Words::of(&sought.schema().ok()?.compared(false));
+        let required = Words::required(compared, sought.definition.words());
         let (context, contract) = (subject::context(sought.subject), new.contract.canonical());
         let mut candidates: Vec<_> = self
             .image
@@ -127,7 +152,7 @@ impl<'a> Call<'a> {
         candidates.sort_by_key(|(is_other_text, further, version)| (*is_other_text, *further, version.id));
 
         let mut seen = BTreeSet::new();
-        let candidates: Vec<&Version> = candidates
+        let mut candidates: Vec<&Version> = candidates
             .into_iter()
             .map(|(_, _, version)| version)
             .filter(|version| version.definition.has_frame_of(new, sought.subject))
@@ -135,11 +160,24 @@ impl<'a> Call<'a> {
             .filter(|version| self.image.owns_id(version) && seen.insert(version.id))
             .take(CANDIDATES_MAX)
             .collect();
-        self.find(sought, &candidates, sought.likeness(), &|_| true)
+
+        // A new version must not inherit a text that clients cannot load, or a GUID that names two schemas.
+        let is_sound = |version: &Version| {
+            self.image.prints(version).is_some_and(|prints| !prints.has_flaw)
+                && self.image.rivals_for(version.guid).is_none()
+        };
+        loop {
+            let twin = self.find(sought, &candidates, sought.likeness(), &|_| true)?;
+            if is_sound(twin) {
+                return Some(twin);
+            }
+            candidates.retain(|version| version.id != twin.id);
+        }
     }
 
     fn is_alike(&self, sought: &Sought<'_>, version: &Version, degree: Likeness) -> bool {
-        let prints = || Some((sought.parsed.as_ref().ok()?.1, self.image.prints(version)?));
+        let any = || Some((sought.parsed.as_ref().ok()?.1, self.image.prints(version)?));
+        let prints = || any().filter(|(new, stored)| stored.indexes.contains(&new.indexes[0]));
         match degree {
             Likeness::Text => version.definition.text == sought.definition.text,
             Likeness::Printed => prints().is_some_and(|(new, stored)| new.plain == stored.plain),
@@ -148,6 +186,10 @@ impl<'a> Call<'a> {
                     && prints().is_some_and(|(new, stored)| new.normalized == stored.plain)
             }
             Likeness::Normalized => prints().is_some_and(|(new, stored)| new.normalized == stored.normalized),
+            Likeness::Reprinted => any().is_some_and(|(new, stored)| {
+                new.normalized == stored.normalized
+                    || sought.definition.is_serialized() && new.serialized == stored.serialized
+            }),
         }
     }
 }

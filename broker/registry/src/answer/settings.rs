@@ -2,7 +2,7 @@
 
 use milena_schema::Json;
 
-use super::{Call, Decision};
+use super::{Call, Decision, Need};
 use crate::contract::Contract;
 use crate::level::Level;
 use crate::members::{member, object, set};
@@ -14,6 +14,8 @@ pub(super) const READWRITE: &str = "READWRITE";
 pub(super) const IMPORT: &str = "IMPORT";
 /// A mode that, when set on a context, overrides the modes of the context's subjects.
 const READONLY_OVERRIDE: &str = "READONLY_OVERRIDE";
+/// Marks a subject's READWRITE that does not override the mode of its context, because a topic's owner has set it.
+const FOLLOWS: &str = "followsContext";
 const LEVEL: &str = "compatibilityLevel";
 const CONTRACTS: [[&str; 2]; 2] = [["defaultMetadata", "defaultRuleSet"], ["overrideMetadata", "overrideRuleSet"]];
 /// Members of a stored config that are not settings.
@@ -43,7 +45,8 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn mode(&self, subject: &str) -> &'a str {
-        let modes = || self.inherited(Kind::Mode, subject).filter_map(|value| value.get("mode")?.as_str());
+        let own = || self.inherited(Kind::Mode, subject).filter(|value| value.get(FOLLOWS).is_none());
+        let modes = || own().filter_map(|value| value.get("mode")?.as_str());
         modes().find(|mode| *mode == READONLY_OVERRIDE).or_else(|| modes().next()).unwrap_or(READWRITE)
     }
 
@@ -95,6 +98,10 @@ impl<'a> Call<'a> {
         let mut value = self.image.setting(kind, scope).cloned().unwrap_or(Json::Object(Vec::new()));
         for (name, change) in &changes {
             set(&mut value, name, Some(change.clone()));
+        }
+        if kind == Kind::Mode {
+            let follows = self.follows_context(scope, &value)?;
+            set(&mut value, FOLLOWS, follows.then_some(Json::Bool(true)));
         }
         let echo =
             changes.into_iter().map(|(name, change)| (if name == LEVEL { "compatibility" } else { name }, change));
@@ -167,6 +174,17 @@ impl<'a> Call<'a> {
             changes.push((name, value));
         }
         Ok(changes)
+    }
+
+    /// Whether a subject's new mode must yield to its context. An import takes ids of the whole context, and so does a subject
+    /// that stays writable in a closed one. So both need the right on the cluster.
+    fn follows_context(&self, scope: &str, value: &Json) -> Result<bool, Response> {
+        let is_open = self.mode(subject::context(scope)) == READWRITE;
+        match value.get("mode").and_then(Json::as_str).filter(|_| !subject::is_context(scope)) {
+            Some(READWRITE) if is_open => Ok(self.require(&Need::AlterCluster).is_err()),
+            Some(READWRITE | IMPORT) => self.require(&Need::AlterCluster).map(|()| false),
+            _ => Ok(false),
+        }
     }
 
     fn new_mode(&self, scope: &str, body: &Json) -> Result<Json, Response> {

@@ -3,21 +3,29 @@
 //! Applying a record parses no schema. An id names the schema of its first version in the log. An id without a version stays
 //! reserved for its schema by a record of its own.
 
+mod guids;
+mod memory;
+mod notes;
 mod parsed;
+mod reservations;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use milena_schema::Json;
 use parking_lot::Mutex;
 
-use crate::definition::{Definition, Digest, digest, digest_text, integer, parse_digest};
+use crate::definition::{Digest, integer};
 use crate::level::Level;
-use crate::members::{member, object};
+use crate::members::member;
 use crate::record::{Key, Kind, Record, Version};
 use crate::subject::{self, Place};
-
-/// Maximum number of records that a write adds for ids that another registry has deleted.
-const RESERVATIONS_MAX: usize = 500;
+use memory::Memory;
+pub use notes::Notes;
+pub(crate) use parsed::Parsed;
+pub use reservations::Losses;
+use reservations::{Earlier, Skip};
+pub(crate) use reservations::{Reservation, SKIPPED_IDS};
 
 /// A context and an id.
 type Id = (String, i32);
@@ -31,38 +39,43 @@ pub struct Image {
     guids: BTreeSet<(Digest, Place)>,
     /// A version, and one that refers to it.
     referrers: BTreeSet<(Place, Place)>,
-    /// The fingerprints of the schemas of deleted ids.
-    reserved: BTreeMap<Id, Digest>,
+    texts: BTreeSet<Arc<str>>,
+    reserved: BTreeMap<Id, Reservation>,
     /// Reserved ids that have no reservation record yet. Compaction could erase all traces of them.
     unsaved: BTreeSet<Id>,
+    /// Whether `unsaved` has ids that the log has lost.
+    owes_reservations: bool,
+    earlier: Earlier,
+    log_start: i64,
+    skip: Option<Skip>,
     /// Ids whose versions have had different texts.
     doubtful: BTreeSet<Id>,
     settings: BTreeMap<(Kind, String), Json>,
     contexts: BTreeSet<String>,
-    /// The bytes of the keys that have a value in the log. Old Karapace spells keys differently.
-    spellings: BTreeMap<Key, Vec<Vec<u8>>>,
+    spellings: BTreeMap<Key, Spellings>,
     position: u64,
     unknown_keys: usize,
     bad_records: usize,
+    checks: notes::Checks,
+    memory: Memory,
     cache: Mutex<parsed::Cache>,
 }
 
-/// Counts for metrics and the doctor.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Notes {
-    /// Subjects with a version that is not deleted.
-    pub subjects: usize,
-    /// Ids that are served.
-    pub schemas: usize,
-    /// Records that were skipped because of their key type.
-    pub unknown_keys: usize,
-    /// Records that were skipped because they cannot be read.
-    pub bad_records: usize,
-    /// Ids that another registry has given to different schemas.
-    pub conflicts: usize,
+/// The records of one key that have a value in the log.
+#[derive(Debug, Default)]
+struct Spellings {
+    /// The bytes of their keys. Old Karapace spells keys differently.
+    keys: Vec<Vec<u8>>,
+    /// The memory of the last one.
+    cost: usize,
 }
 
 impl Image {
+    /// An empty image whose records and parsed schemas may take this much memory.
+    pub fn new(memory_bytes: usize) -> Self {
+        Self { memory: Memory::new(memory_bytes), ..Self::default() }
+    }
+
     /// Applies the next record of the log. One that cannot be read is counted and skipped.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.position += 1;
@@ -72,39 +85,27 @@ impl Image {
             Some(Key::Unknown) => self.unknown_keys += 1,
             Some(Key::Noop) => {}
             Some(read) => {
-                self.note_spelling(&read, key, value.is_some());
-                match value.map(Json::from_bytes) {
+                let parsed = value.map(|bytes| (bytes, Json::from_bytes(bytes).unwrap_or(Json::Null)));
+                self.note_spelling(&read, key, parsed.as_ref().map(|(bytes, value)| memory::cost(key, bytes, value)));
+                match parsed {
                     None => self.apply_tombstone(read),
-                    Some(value) => {
-                        let is_applied = self.apply_value(read, value.unwrap_or(Json::Null)).is_some();
-                        self.bad_records += usize::from(!is_applied);
-                    }
+                    Some((_, value)) => self.bad_records += usize::from(self.apply_value(read, value).is_none()),
                 }
             }
         }
     }
 
-    /// Returns the counts. Takes time in proportion to the number of versions.
-    pub fn notes(&self) -> Notes {
-        let mut subjects: Vec<&str> = self.all().filter(|version| !version.is_deleted).map(Version::subject).collect();
-        subjects.dedup();
-        let mut ids: Vec<&Id> = self.uses.keys().map(|(id, _)| id).collect();
-        ids.dedup();
-        Notes {
-            subjects: subjects.len(),
-            schemas: ids.len(),
-            unknown_keys: self.unknown_keys,
-            bad_records: self.bad_records,
-            conflicts: self.doubtful.iter().filter(|(context, id)| self.rival(context, *id).is_some()).count(),
-        }
-    }
-
-    fn note_spelling(&mut self, key: &Key, bytes: &[u8], has_value: bool) {
-        let mut spellings = self.spellings.remove(key).unwrap_or_default();
-        spellings.retain(|known| known != bytes);
-        spellings.extend(has_value.then(|| bytes.to_vec()));
-        if !spellings.is_empty() {
-            self.spellings.insert(key.clone(), spellings);
+    /// `cost` is `None` for a tombstone.
+    fn note_spelling(&mut self, key: &Key, bytes: &[u8], cost: Option<usize>) {
+        let Spellings { mut keys, cost: before } = self.spellings.remove(key).unwrap_or_default();
+        keys.retain(|known| known != bytes);
+        keys.extend(cost.map(|_| bytes.to_vec()));
+        self.memory.stored -= before;
+        if !keys.is_empty() {
+            keys.shrink_to_fit();
+            let cost = cost.unwrap_or(0);
+            self.memory.stored += cost;
+            self.spellings.insert(key.clone(), Spellings { keys, cost });
         }
     }
 
@@ -129,7 +130,7 @@ impl Image {
                     self.reserve_id_of(&place);
                     self.reserve(
                         (subject::context(&place.0).to_owned(), integer(value.get("id")?)?),
-                        Digest::default(),
+                        Reservation::default(),
                     );
                     return None;
                 };
@@ -159,10 +160,11 @@ impl Image {
             }
             Key::Context(context) => drop(self.contexts.insert(context)),
             Key::Reserved(context, id) => {
-                let fingerprint = value.get("fingerprint").and_then(Json::as_str).and_then(parse_digest);
                 self.unsaved.remove(&(context.clone(), id));
-                self.reserved.insert((context, id), fingerprint.unwrap_or_default());
+                self.reserved.insert((context, id), Reservation::read(&value));
+                self.owes_reservations &= !self.unsaved.is_empty();
             }
+            Key::LostIds => self.skip = Some(Skip::read(&value)?),
             Key::Noop | Key::Unknown => {}
         }
         Some(())
@@ -170,6 +172,14 @@ impl Image {
 
     fn insert(&mut self, mut version: Version) {
         version.position = self.position;
+        if let Some(text) = self.texts.get(&version.definition.text) {
+            version.definition.text = Arc::clone(text);
+        } else {
+            self.memory.stored += version.definition.text.len();
+            self.texts.insert(Arc::clone(&version.definition.text));
+        }
+        self.checks.waiting.insert(version.place.clone());
+
         let id = (version.context().to_owned(), version.id);
         match self.named(&id.0, id.1) {
             Some(first) if first.definition != version.definition => drop(self.doubtful.insert(id.clone())),
@@ -197,20 +207,14 @@ impl Image {
         for link in &version.definition.references {
             self.referrers.remove(&(link.target(version.subject()), place.clone()));
         }
-        *self.cache.get_mut() = parsed::Cache::default();
-    }
+        self.cache.get_mut().clear();
+        self.checks.waiting.remove(place);
+        self.checks.flaws.remove(place);
 
-    fn reserve_id_of(&mut self, place: &Place) {
-        if let Some(version) = self.version(place) {
-            let fingerprint = self.fingerprint(version.subject(), &version.definition);
-            self.reserve((version.context().to_owned(), version.id), fingerprint);
-        }
-    }
-
-    fn reserve(&mut self, id: Id, fingerprint: Digest) {
-        if !self.reserved.contains_key(&id) {
-            self.reserved.insert(id.clone(), fingerprint);
-            self.unsaved.insert(id);
+        // Only this version and `texts` have the text.
+        if Arc::strong_count(&version.definition.text) == 2 {
+            self.memory.stored -= version.definition.text.len();
+            self.texts.remove(&version.definition.text);
         }
     }
 }
@@ -262,14 +266,16 @@ impl Image {
         uses.find(|other| !self.is_same(first, other))
     }
 
-    pub(crate) fn with_guid(&self, guid: Digest) -> impl Iterator<Item = &Version> {
-        let from = self.guids.range((guid, (String::new(), i32::MIN))..);
-        from.take_while(move |(known, _)| *known == guid).filter_map(|(_, place)| self.version(place))
-    }
-
     pub(crate) fn referrers<'a>(&'a self, target: &'a Place) -> impl Iterator<Item = &'a Version> {
         let from = self.referrers.range((target.clone(), (String::new(), i32::MIN))..);
         from.take_while(move |(known, _)| known == target).filter_map(|(_, place)| self.version(place))
+    }
+
+    /// The highest version of a subject that a schema refers to, even if that version is lost.
+    pub(crate) fn highest_referenced(&self, subject: &str) -> Option<i32> {
+        let (first, any) = ((subject.to_owned(), i32::MIN), (String::new(), i32::MIN));
+        let mut targets = self.referrers.range((first, any.clone())..((format!("{subject}\0"), i32::MIN), any));
+        targets.next_back().map(|(target, _)| target.1)
     }
 
     pub(crate) fn setting(&self, kind: Kind, scope: &str) -> Option<&Json> {
@@ -297,47 +303,9 @@ impl Image {
         keys.filter_map(|(key, _)| if let Key::Schema((_, number)) = key { Some(*number) } else { None })
     }
 
-    /// The highest id that the context has ever had, or 0.
-    pub(crate) fn highest_id(&self, context: &str) -> i32 {
-        let id = |id| (context.to_owned(), id);
-        let used = self.uses.range((id(0), 0)..=(id(i32::MAX), u64::MAX)).next_back().map(|((id, _), _)| id.1);
-        let reserved = self.reserved.range(id(0)..=id(i32::MAX)).next_back().map(|(id, _)| id.1);
-        used.max(reserved).unwrap_or(0)
-    }
-
-    pub(crate) fn reserved(&self, context: &str, id: i32) -> Option<Digest> {
-        self.reserved.get(&(context.to_owned(), id)).copied()
-    }
-
-    pub(crate) fn has_reservation(&self, context: &str, fingerprint: Digest) -> bool {
-        let id = |id| (context.to_owned(), id);
-        self.reserved.range(id(0)..=id(i32::MAX)).any(|(_, known)| *known == fingerprint)
-    }
-
-    /// A digest that identifies a schema after its deletion.
-    /// It includes the ids of the references, because their version numbers can be reused.
-    pub(crate) fn fingerprint(&self, subject: &str, definition: &Definition) -> Digest {
-        let targets = definition.references.iter().map(|link| self.version(&link.target(subject)));
-        let ids = targets.map(|target| target.map_or(Json::Null, |target| i64::from(target.id).into()));
-        let definition = Definition { contract: definition.contract.canonical(), ..definition.clone() };
-        digest(&object(definition.members().into_iter().chain([("ids", Json::Array(ids.collect()))])).to_string())
-    }
-
     /// One record for each spelling of the key. The old value of an omitted spelling would return after compaction.
     pub(crate) fn records(&self, key: &Key, value: Option<&Json>) -> Vec<Record> {
-        let spellings = self.spellings.get(key).cloned().unwrap_or_else(|| vec![key.to_bytes()]);
+        let spellings = self.spellings.get(key).map_or_else(|| vec![key.to_bytes()], |known| known.keys.clone());
         spellings.into_iter().map(|key| (key, value.map(|value| value.to_string().into_bytes()))).collect()
-    }
-
-    pub(crate) fn reservation(&self, (context, id): Id, fingerprint: Digest, now_ms: i64) -> Vec<Record> {
-        let value = object([("fingerprint", digest_text(fingerprint)), ("ts", now_ms.into())]);
-        self.records(&Key::Reserved(context, id), Some(&value))
-    }
-
-    /// The reservation records for ids that another registry has deleted, the highest id first.
-    pub(crate) fn missing_reservations(&self, now_ms: i64) -> Vec<Record> {
-        let ids = self.unsaved.iter().rev().take(RESERVATIONS_MAX);
-        ids.flat_map(|id| self.reservation(id.clone(), self.reserved(&id.0, id.1).unwrap_or_default(), now_ms))
-            .collect()
     }
 }

@@ -1,28 +1,64 @@
-//! Parses schemas with their references, when a request needs them.
+//! Parses schemas with their references when a request needs them, within the memory budget.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use milena_schema::{Origin, REFERENCES_MAX, Reference, Schema};
 
 use super::Image;
+use super::memory::Charge;
 use crate::definition::{Definition, digest};
 use crate::record::{Prints, Version};
 use crate::subject::Place;
 
 /// Maximum length of a chain of references.
-const DEPTH_MAX: usize = 64;
+pub(super) const DEPTH_MAX: usize = 64;
 /// Maximum size of the texts that one schema refers to, also through others.
 const REFERRED_BYTES_MAX: usize = 8 << 20;
-const CACHED_BYTES_MAX: usize = 8 << 20;
-/// The size that the cache counts for each parsed schema, in addition to its texts.
-const OVERHEAD_BYTES: usize = 4096;
+/// Maximum memory of the parsed schemas that stay between requests.
+const CACHED_BYTES_MAX: usize = 32 << 20;
+/// The memory of a parsed schema, beside what grows with its text.
+const OVERHEAD_BYTES: usize = 2048;
 
-/// Parsed schemas. The cache is emptied when it is full.
-#[derive(Debug, Default)]
-pub(super) struct Cache {
-    schemas: BTreeMap<Place, Arc<Schema>>,
-    bytes: usize,
+/// Parsed versions. The cache is emptied when it is full.
+pub(super) type Cache = BTreeMap<Place, Arc<Parsed>>;
+
+/// A schema whose memory counts.
+#[derive(Debug)]
+pub(crate) struct Parsed {
+    schema: Arc<Schema>,
+    /// The schema shares parts of its references, so they must count as long as it lives.
+    _references: Vec<Arc<Parsed>>,
+    _charge: Charge,
+}
+
+impl Deref for Parsed {
+    type Target = Schema;
+
+    fn deref(&self) -> &Schema {
+        &self.schema
+    }
+}
+
+/// Why a schema was not parsed.
+#[derive(Debug)]
+pub(crate) enum Unparsed {
+    /// The reason, for a developer.
+    Invalid(String),
+    NoMemory,
+}
+
+impl fmt::Display for Unparsed {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::Invalid(reason) => reason,
+            Self::NoMemory => {
+                "with its references, it needs more memory than the registry has. Make it smaller, or give the broker more memory"
+            }
+        })
+    }
 }
 
 /// Everything that one schema refers to.
@@ -30,25 +66,33 @@ pub(super) struct Cache {
 struct Referred<'a> {
     /// The referenced versions. Each comes after the versions that it refers to.
     order: Vec<&'a Version>,
-    sizes: BTreeMap<&'a Place, Size>,
-    bytes: usize,
-}
-
-/// The depth and the size of a schema with its references.
-#[derive(Clone, Copy)]
-struct Size {
-    depth: usize,
+    /// The longest chain of references below each.
+    depths: BTreeMap<&'a Place, usize>,
     bytes: usize,
 }
 
 impl Image {
-    /// Parses a schema of `subject`. The error is a reason for a developer.
-    pub(crate) fn parse(&self, subject: &str, definition: &Definition, origin: Origin) -> Result<Schema, String> {
-        self.parse_sized(subject, definition, origin).map(|(schema, _)| schema)
+    /// Parses a schema of `subject`.
+    pub(crate) fn parse(&self, subject: &str, definition: &Definition, origin: Origin) -> Result<Parsed, Unparsed> {
+        let mut referred = Referred::default();
+        self.gather(subject, definition, 0, &mut referred).map_err(Unparsed::Invalid)?;
+        let mut schemas = Cache::new();
+        for version in referred.order {
+            let parse = || self.parse_with(version.subject(), &version.definition, Origin::Stored, &schemas);
+            let (subject, number) = &version.place;
+            let schema = self.cached(version, parse).map_err(|error| match error {
+                Unparsed::Invalid(reason) => {
+                    Unparsed::Invalid(format!("in version {number} of the subject '{subject}': {reason}"))
+                }
+                Unparsed::NoMemory => error,
+            })?;
+            schemas.insert(version.place.clone(), schema);
+        }
+        self.parse_with(subject, definition, origin, &schemas)
     }
 
-    pub(crate) fn parsed(&self, version: &Version) -> Result<Arc<Schema>, String> {
-        self.cached(version, || self.parse_sized(version.subject(), &version.definition, Origin::Stored))
+    pub(crate) fn parsed(&self, version: &Version) -> Result<Arc<Parsed>, Unparsed> {
+        self.cached(version, || self.parse(version.subject(), &version.definition, Origin::Stored))
     }
 
     pub(crate) fn prints(&self, version: &Version) -> Option<Prints> {
@@ -68,32 +112,26 @@ impl Image {
                 || normalized(one).is_some_and(|print| normalized(other) == Some(print)))
     }
 
-    fn parse_sized(&self, subject: &str, definition: &Definition, origin: Origin) -> Result<(Schema, Size), String> {
-        let mut referred = Referred::default();
-        let size = self.gather(subject, definition, 0, &mut referred)?;
-        let mut schemas = BTreeMap::new();
-        for version in referred.order {
-            let parse = || parse_with(version.subject(), &version.definition, Origin::Stored, &schemas);
-            let schema = self.cached(version, || Ok((parse()?, referred.sizes[&version.place])));
-            let (subject, number) = &version.place;
-            let schema = schema.map_err(|error| format!("in version {number} of the subject '{subject}': {error}"))?;
-            schemas.insert(version.place.clone(), schema);
+    /// Empties the cache if it has too much to keep.
+    pub(crate) fn trim_cache(&self) {
+        if self.memory.parsed() > CACHED_BYTES_MAX {
+            self.cache.lock().clear();
         }
-        Ok((parse_with(subject, definition, origin, &schemas)?, size))
     }
 
+    /// Returns the longest chain of references below the definition.
     fn gather<'a>(
         &'a self,
         subject: &str,
         definition: &Definition,
         depth: usize,
         referred: &mut Referred<'a>,
-    ) -> Result<Size, String> {
+    ) -> Result<usize, String> {
         let too_deep = || format!("its references form a circle, or a chain of more than {DEPTH_MAX}");
         if depth > DEPTH_MAX {
             return Err(too_deep());
         }
-        let mut size = Size { depth: 0, bytes: 0 };
+        let mut longest = 0;
         for link in &definition.references {
             let target = link.target(subject);
             let version = self.version(&target).ok_or_else(|| {
@@ -102,9 +140,9 @@ impl Image {
                     link.name, target.1, target.0
                 )
             })?;
-            if !referred.sizes.contains_key(&version.place) {
-                let size = self.gather(version.subject(), &version.definition, depth + 1, referred)?;
-                referred.sizes.insert(&version.place, size);
+            if !referred.depths.contains_key(&version.place) {
+                let below = self.gather(version.subject(), &version.definition, depth + 1, referred)?;
+                referred.depths.insert(&version.place, below);
                 referred.order.push(version);
                 referred.bytes += version.definition.text.len();
                 if referred.order.len() > REFERENCES_MAX || referred.bytes > REFERRED_BYTES_MAX {
@@ -113,53 +151,72 @@ impl Image {
                     ));
                 }
             }
-            let below = referred.sizes[&version.place];
-            size = Size { depth: size.depth.max(below.depth + 1), bytes: referred.bytes.min(size.bytes + below.bytes) };
+            longest = longest.max(referred.depths[&version.place] + 1);
         }
-        size.bytes += definition.text.len();
-        if size.depth > DEPTH_MAX { Err(too_deep()) } else { Ok(size) }
+        if longest > DEPTH_MAX { Err(too_deep()) } else { Ok(longest) }
     }
 
     fn cached(
         &self,
         version: &Version,
-        parse: impl FnOnce() -> Result<(Schema, Size), String>,
-    ) -> Result<Arc<Schema>, String> {
+        parse: impl FnOnce() -> Result<Parsed, Unparsed>,
+    ) -> Result<Arc<Parsed>, Unparsed> {
         // An uncommitted version is not cached, because another schema may still get its subject and number.
         if !self.version(&version.place).is_some_and(|stored| std::ptr::eq(stored, version)) {
-            return parse().map(|(schema, _)| Arc::new(schema));
+            return parse().map(Arc::new);
         }
-        if let Some(schema) = self.cache.lock().schemas.get(&version.place) {
+        if let Some(schema) = self.cache.lock().get(&version.place) {
             return Ok(Arc::clone(schema));
         }
-        let (schema, size) = parse()?;
-        let schema = Arc::new(schema);
-        let mut cache = self.cache.lock();
-        if cache.bytes > CACHED_BYTES_MAX {
-            *cache = Cache::default();
-        }
-        cache.bytes += size.bytes + OVERHEAD_BYTES;
-        cache.schemas.insert(version.place.clone(), Arc::clone(&schema));
+        let schema = Arc::new(parse()?);
+        self.cache.lock().insert(version.place.clone(), Arc::clone(&schema));
         Ok(schema)
+    }
+
+    /// Parses one definition. `schemas` must contain all its references.
+    fn parse_with(
+        &self,
+        subject: &str,
+        definition: &Definition,
+        origin: Origin,
+        schemas: &Cache,
+    ) -> Result<Parsed, Unparsed> {
+        let unknown = || Unparsed::Invalid("schemaType must be AVRO, PROTOBUF or JSON".to_owned());
+        let format = definition.format().ok_or_else(unknown)?;
+        let links = definition.references.iter().filter_map(|link| Some((link, schemas.get(&link.target(subject))?)));
+        let (references, held): (Vec<_>, _) = links
+            .map(|(link, parsed)| {
+                (Reference { name: link.name.clone(), schema: Arc::clone(&parsed.schema) }, Arc::clone(parsed))
+            })
+            .unzip();
+        let names: usize = references.iter().map(|reference| size_of::<Reference>() + reference.name.len()).sum();
+        let weight = OVERHEAD_BYTES + names + format.weight(&definition.text);
+
+        // Parsing and printing make one passing copy.
+        let room = self.charge(2 * weight)?;
+        let schema =
+            Schema::parse(format, &definition.text, &references, origin).map_err(|error| Unparsed::Invalid(error.0))?;
+        drop(room);
+        Ok(Parsed { _charge: self.charge(weight + schema.cost())?, schema: Arc::new(schema), _references: held })
+    }
+
+    fn charge(&self, bytes: usize) -> Result<Charge, Unparsed> {
+        let again = || {
+            self.cache.lock().clear();
+            self.memory.charge(bytes)
+        };
+        self.memory.charge(bytes).or_else(again).ok_or(Unparsed::NoMemory)
     }
 }
 
 impl Prints {
     pub(crate) fn of(schema: &Schema) -> Self {
-        Self { plain: digest(&schema.text(false)), normalized: digest(&schema.text(true)) }
+        Self {
+            plain: digest(&schema.compared(false)),
+            normalized: digest(&schema.compared(true)),
+            indexes: schema.message_indexes().map(|indexes| digest(&format!("{indexes:?}"))),
+            serialized: schema.serialized().map(|descriptor| digest(&descriptor)),
+            has_flaw: schema.flaw().is_some(),
+        }
     }
-}
-
-/// Parses one definition. `schemas` must contain all its references.
-fn parse_with(
-    subject: &str,
-    definition: &Definition,
-    origin: Origin,
-    schemas: &BTreeMap<Place, Arc<Schema>>,
-) -> Result<Schema, String> {
-    let format = definition.format().ok_or("schemaType must be AVRO, PROTOBUF or JSON")?;
-    let references = definition.references.iter().filter_map(|link| {
-        Some(Reference { name: link.name.clone(), schema: Arc::clone(schemas.get(&link.target(subject))?) })
-    });
-    Schema::parse(format, &definition.text, &references.collect::<Vec<_>>(), origin).map_err(|error| error.0)
 }

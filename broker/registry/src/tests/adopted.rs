@@ -55,10 +55,8 @@ fn bad_records_are_counted_and_their_ids_stay_taken() {
     registry.append(r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, Some(r#"{"compatibilityLevel":"some"}"#));
     registry.append(r#"{"keytype":"ASSOC","magic":0}"#, Some("{}"));
     registry.append(r#"{"keytype":"NOOP","magic":0}"#, None);
-    assert_eq!(
-        registry.image.notes(),
-        Notes { subjects: 1, schemas: 1, unknown_keys: 1, bad_records: 4, conflicts: 0 }
-    );
+    let Notes { subjects, schemas, unknown_keys, bad_records, conflicts, .. } = registry.image.notes();
+    assert_eq!((subjects, schemas, unknown_keys, bad_records, conflicts), (1, 1, 1, 4, 0));
     registry.register("s", &body(r#""long""#, ""), 9);
     registry.check("GET /subjects/s/versions", "", "[1,3]");
 }

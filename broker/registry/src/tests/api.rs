@@ -1,7 +1,6 @@
 //! Routes, error codes and settings.
 
 use super::{Registry, avro, body, field, order, reference};
-use crate::{Need, Request};
 
 #[test]
 fn a_schema_has_one_id_in_all_subjects_and_spellings() {
@@ -313,7 +312,7 @@ fn lists_and_aliases_show_nothing_of_a_closed_topic() {
     registry.check("POST /subjects/other/versions", &order("long", ""), "42205");
     registry.check("DELETE /subjects/other", "", "40401");
 
-    registry.hidden_topic = "secret";
+    registry.own_topic = Some("other");
     registry.check("GET /subjects/other/versions", "", "40301");
     for path in ["subjects", "schemas", "schemas/ids/1/subjects", "schemas/ids/1/versions"] {
         registry.check(&format!("GET /{path}"), "", "[]");
@@ -332,39 +331,18 @@ fn a_wrong_avro_default_is_refused_only_with_normalisation() {
 }
 
 #[test]
-fn a_setting_lets_a_subject_with_invalid_avro_names_evolve() {
+fn a_subject_keeps_its_invalid_avro_names_and_a_setting_allows_more() {
     let mut registry = Registry::default();
     let dashed = |field_type| avro("my-shop.Order", "unit-price", field_type);
     registry.adopt("s", 1, 1, &dashed("int"), "");
-    registry.check("POST /subjects/s/versions", &body(&dashed("long"), ""), "42201");
-    registry.check_field("PUT /config/s", r#"{"validateNewSchemas":false}"#, "validateNewSchemas", "false");
     registry.register("s", &body(&dashed("long"), ""), 2);
-    registry.check("POST /subjects/s/versions", &body(&dashed("string"), ""), "409");
+    let further = body(&avro("my-shop.Order", "unit-cost", "long"), "");
+    for (subject, schema) in [("s", &further), ("t", &body(&dashed("long"), ""))] {
+        let refusal = field(&registry.call(&format!("POST /subjects/{subject}/versions"), schema), "message");
+        assert!(refusal.contains("is invalid") && refusal.contains("validateNewSchemas"), "{refusal}");
+    }
+    registry.check_field("PUT /config/s", r#"{"validateNewSchemas":false}"#, "validateNewSchemas", "false");
+    registry.check("POST /subjects/s/versions", &further, "409");
     let protobuf = body("syntax = 'proto3'; enum E { X = 1; }", r#","schemaType":"PROTOBUF""#);
     registry.check("POST /subjects/s/versions", &protobuf, "42201");
-}
-
-#[test]
-fn requests_need_the_rights_of_their_topics() {
-    let topic = str::to_owned;
-    let with_reference = order("int", &reference("R", "common-value", 1));
-    for (method, path, body, needs) in [
-        ("GET", "/schemas/ids/1", "", vec![Need::Login]),
-        ("GET", "/config", "", vec![Need::Login]),
-        ("GET", "/mode/t-key", "", vec![Need::Describe(topic("t"))]),
-        ("POST", "/subjects/shop.Order", "{}", vec![Need::Describe(topic("shop.Order"))]),
-        (
-            "POST",
-            "/subjects/t-value/versions",
-            &with_reference,
-            vec![Need::Write(topic("t")), Need::Describe(topic("common"))],
-        ),
-        ("DELETE", "/contexts/eu/subjects/t-value", "", vec![Need::AlterConfigs(topic(":.eu:t"))]),
-        ("PUT", "/config/t%2Dvalue", "{}", vec![Need::AlterConfigs(topic("t"))]),
-        ("PUT", "/config/:.:", "{}", vec![Need::AlterCluster]),
-        ("PUT", "/mode/:.eu", "{}", vec![Need::AlterCluster]),
-        ("DELETE", "/contexts/eu", "", vec![Need::AlterCluster]),
-    ] {
-        assert_eq!(Request::parse(method, path, body.as_bytes()).unwrap().needs(), needs, "{method} {path}");
-    }
 }

@@ -6,6 +6,7 @@ use milena_schema::Json;
 use proptest::prelude::*;
 
 use super::{Registry, avro, body, field, key, old_karapace_key, reference};
+use crate::Losses;
 
 const SUBJECTS: [&str; 4] = ["a", "b", "base", ":.eu:a"];
 const TYPES: [&str; 4] = ["int", "long", "float", "bytes"];
@@ -150,4 +151,58 @@ fn each_forced_stop_of_a_mirror_leaves_one_gap_for_the_lost_ids() {
     registry.register("d", &text("float"), 100_003);
     registry.forced_stop_ms = Some(6);
     registry.register("e", &text("bytes"), 200_004);
+}
+
+#[test]
+fn a_log_that_has_lost_its_start_gives_no_new_id_until_an_operator_skips_the_lost_ones() {
+    let mut registry = Registry::default();
+    registry.adopt("orders", 1, 5, &avro("Order", "to", "Address"), &reference("Address", "address", 1));
+    registry.adopt("kept", 1, 6, "\"int\"", "");
+    registry.image.set_log_start(4);
+    registry.register("other", &body("\"int\"", ""), 6);
+    let address = body(&avro("Address", "city", "string"), "");
+    for subject in ["address", ":.lost:address"] {
+        let refusal = field(&registry.call(&format!("POST /subjects/{subject}/versions"), &address), "message");
+        assert!(refusal.contains("POST /ids/skip"), "{refusal}");
+    }
+
+    for _ in 0..2 {
+        registry.check("POST /ids/skip", "", r#"{"highestId":100010}"#);
+    }
+    registry.compact(|| true);
+    registry.image.set_log_start(4);
+    registry.register(":.lost:address", &address, 100_011);
+    // The order still refers to the lost version 1.
+    registry.check_field("POST /subjects/address/versions", &address, "version", "2");
+
+    registry.image.set_log_start(5);
+    registry.check("POST /subjects/later/versions", &body("\"long\"", ""), "42205");
+    registry.check("POST /ids/skip", r#"{"highestId":200000}"#, r#"{"highestId":200000}"#);
+    registry.register("later", &body("\"long\"", ""), 200_001);
+}
+
+#[test]
+fn the_ids_that_the_log_loses_at_its_end_stay_reserved_for_their_schemas() {
+    let mut registry = Registry::default();
+    let text = |kind: &str, members: &str| body(&format!("\"{kind}\""), members);
+    for (id, kind) in (1..).zip(TYPES) {
+        registry.register(kind, &text(kind, ""), id);
+    }
+    registry.log.truncate(1);
+    registry.adopt("other", 1, 2, "\"string\"", "");
+    registry.image.restart(true);
+    for (key, value) in &registry.log {
+        registry.image.apply(key, value.as_deref());
+    }
+    assert_eq!(registry.image.finish_load(), Losses { missing: 2, changed: 1 });
+
+    for (key, value) in registry.image.owed_records(7) {
+        registry.append(str::from_utf8(&key).unwrap(), Some(str::from_utf8(&value.unwrap()).unwrap()));
+    }
+    assert_eq!(registry.image.owed_records(7), []);
+    registry.compact(|| true);
+    registry.register("new", &text("null", ""), 100_005);
+    registry.call("PUT /mode/float", r#"{"mode":"IMPORT"}"#);
+    registry.check("POST /subjects/float/versions", &text("double", r#","id":3"#), "42205");
+    registry.register("float", &text("float", r#","id":3"#), 3);
 }

@@ -2,20 +2,38 @@
 
 mod adopted;
 mod api;
+mod clients;
+mod guids;
 mod ids;
+mod memory;
+mod rights;
 
 use milena_schema::Json;
 
 use crate::record::Record;
-use crate::{Image, Level, Request, Response, Settings};
+use crate::{Image, Level, Need, Notes, Request, Response, Settings};
 
-#[derive(Default)]
+const MEMORY_BYTES: usize = 64 << 20;
+
 struct Registry {
     log: Vec<Record>,
     image: Image,
     read_only: Option<String>,
     forced_stop_ms: Option<i64>,
-    hidden_topic: &'static str,
+    /// The caller's only topic. `None` stands for a caller with all rights.
+    own_topic: Option<&'static str>,
+}
+
+impl Default for Registry {
+    fn default() -> Self {
+        Self {
+            log: Vec::new(),
+            image: Image::new(MEMORY_BYTES),
+            read_only: None,
+            forced_stop_ms: None,
+            own_topic: None,
+        }
+    }
 }
 
 impl Registry {
@@ -37,13 +55,20 @@ impl Registry {
             Ok(request) => request,
             Err(response) => return response,
         };
-        let may_describe = |topic: &str| topic != self.hidden_topic;
+        let may_describe = |topic: &str| self.own_topic.is_none_or(|own| own == topic);
+        let authorize = |need: &Need| match need {
+            Need::Describe(topic) | Need::Write(topic) | Need::AlterConfigs(topic) if may_describe(topic) => Ok(()),
+            Need::AlterCluster if self.own_topic.is_none() => Ok(()),
+            _ => Err(Response::error(403, 40301, format!("{need:?}"))),
+        };
         let read_only = self.read_only.clone();
         let settings = Settings {
             compatibility: Level::Backward,
             read_only,
             forced_stop_ms: self.forced_stop_ms,
             may_describe: &may_describe,
+            authorize: &authorize,
+            list_bytes_max: 1 << 20,
         };
         let outcome = self.image.answer(&request, &settings, 7);
         assert!(outcome.records.is_empty() || request.is_write() && outcome.response.status < 300, "{line}");
@@ -83,11 +108,25 @@ impl Registry {
                 kept.push((key.clone(), value.clone()));
             }
         }
-        self.image = Image::default();
+        self.image = Image::new(MEMORY_BYTES);
         for (key, value) in &kept {
             self.image.apply(key, value.as_deref());
         }
         self.log = kept;
+    }
+
+    /// The notes, once all texts are checked.
+    fn notes(&mut self) -> Notes {
+        while self.image.check_texts() {}
+        self.image.notes()
+    }
+
+    /// Deletes a subject softly, and then permanently.
+    #[track_caller]
+    fn erase(&mut self, subject: &str) {
+        for query in ["", "?permanent=true"] {
+            assert_eq!(self.call(&format!("DELETE /subjects/{subject}{query}"), "").status, 200);
+        }
     }
 
     fn lines(&self) -> Vec<String> {
@@ -120,6 +159,10 @@ fn avro(name: &str, field: &str, field_type: &str) -> String {
 /// `members` follow the schema.
 fn body(text: &str, members: &str) -> String {
     format!(r#"{{"schema":{}{members}}}"#, Json::from(text))
+}
+
+fn protobuf(text: &str, members: &str) -> String {
+    body(&format!("syntax = 'proto3'; {text}"), &format!(r#","schemaType":"PROTOBUF"{members}"#))
 }
 
 fn order(field_type: &str, members: &str) -> String {

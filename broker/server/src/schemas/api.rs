@@ -67,6 +67,9 @@ pub(super) enum Answer {
 pub(super) struct Span {
     pub(super) start: Offset,
     pub(super) end: Position,
+    /// The first offset that the log has. An older leader does not send it.
+    #[serde(default)]
+    pub(super) log_start: Option<Offset>,
     /// Whether `end` is the last stable offset.
     pub(super) is_at_end: bool,
     /// The producer, the first offset and the last offset of each aborted transaction.

@@ -66,7 +66,8 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
         visible.map_err(|error| failed(node, &error))?;
     }
 
-    let start = from.map_or_else(|| partition.log_start_offset(), |from| from.offset);
+    let log_start = partition.log_start_offset();
+    let start = from.map_or(log_start, |from| from.offset);
     let spec = FetchSpec {
         current_leader_epoch: leader_epoch,
         fetch_offset: start,
@@ -100,7 +101,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
     partition.check_leader(leader_epoch).map_err(|error| failed(node, &error))?;
     let aborted =
         fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset, it.last_offset)).collect();
-    Ok((Answer::Read(Span { start, end, is_at_end: offset >= stable, aborted }), bytes))
+    Ok((Answer::Read(Span { start, end, log_start: Some(log_start), is_at_end: offset >= stable, aborted }), bytes))
 }
 
 async fn append(node: &Node, at: Position, broker: i32, patience: Duration, batch: &[u8]) -> Result<Answer, Failure> {

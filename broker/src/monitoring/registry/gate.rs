@@ -1,13 +1,9 @@
-//! Checks the headers, the login and the ACLs of a request, and logs the changes that it makes.
+//! Checks the headers and the login of a request, and bounds its memory.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use milena_metadata::acl::AclOperation::{AlterConfigs, Describe, Write};
-use milena_metadata::acl::{CLUSTER_NAME, ResourceType};
 use milena_protocol::principal::Principal;
-use milena_registry::{Need, Request, Response};
-use milena_server::node::Node;
+use milena_registry::{Request, Response};
 use milena_server::schemas::Caller;
 
 use super::logins::Logins;
@@ -16,7 +12,6 @@ use super::room::Room;
 use super::store::{Call, Store, unavailable};
 
 pub(super) struct Gate {
-    pub(super) node: Arc<Node>,
     pub(super) entry: Entry,
     pub(super) logins: Logins,
     pub(super) store: Rc<Store>,
@@ -43,16 +38,15 @@ impl Gate {
         self.entry.check(http)?;
         let caller = Caller { principal: self.log_in(http).await?, host: http.peer.ip() };
 
-        let _room =
-            self.room.for_request(http.body.len()).ok_or_else(|| unavailable("too many large requests wait"))?;
+        let _room = self
+            .room
+            .for_request(Request::weight(&http.body))
+            .ok_or_else(|| unavailable("too many large requests wait"))?;
         let method = if http.method == "HEAD" { "GET" } else { http.method.as_str() };
         let target = if http.query.is_empty() { http.path.clone() } else { format!("{}?{}", http.path, http.query) };
         let request = Request::parse(method, &target, &http.body)?;
         if request.is_write() && matches!(self.entry, Entry::Open { may_write: false, .. }) {
             return Err(Response::error(403, 40301, "schema.registry.anonymous.access allows only reads."));
-        }
-        for need in request.needs() {
-            self.authorize(&caller, &need)?;
         }
 
         let call = Call { request: &request, caller: &caller, method, target: &target };
@@ -76,20 +70,5 @@ impl Gate {
             tracing::info!(target: super::LOGGER, "A login from {} failed", http.peer.ip());
             Response::error(401, 40101, "The user name, the password or the token is wrong.")
         })
-    }
-
-    fn authorize(&self, caller: &Caller, need: &Need) -> Result<(), Response> {
-        let (operation, resource_type, name) = match need {
-            Need::Login => return Ok(()),
-            Need::Describe(topic) => (Describe, ResourceType::Topic, topic.as_str()),
-            Need::Write(topic) => (Write, ResourceType::Topic, topic.as_str()),
-            Need::AlterConfigs(topic) => (AlterConfigs, ResourceType::Topic, topic.as_str()),
-            Need::AlterCluster => (AlterConfigs, ResourceType::Cluster, CLUSTER_NAME),
-        };
-        if caller.may(&self.node, operation, resource_type, name) {
-            return Ok(());
-        }
-        let message = format!("{} needs {operation:?} on {resource_type:?} {name:.300}.", caller.principal);
-        Err(Response::error(403, 40301, message))
     }
 }

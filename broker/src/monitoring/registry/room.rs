@@ -1,19 +1,39 @@
-//! Bounds the memory of the requests that wait for the topic, and of the answers that wait for their clients.
+//! Divides the registry's memory, and bounds that of the requests that wait for the topic and the answers that wait for their clients.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-/// Maximum size of all bodies that are parsed and not answered yet. Parsed JSON can be 30 times as large as its text.
-const REQUEST_BYTES_MAX: usize = 16 << 20;
-/// An answer above this size is large. A list can have all schemas.
-const SMALL_BYTES_MAX: usize = super::BODY_BYTES_MAX;
-const LARGE_ANSWERS_MAX: usize = 8;
+/// A request or an answer of this size always has room.
+const SMALL_BYTES: usize = 16 << 10;
+/// Room for the largest request, and for the answer with the largest schema.
+const PART_BYTES_MIN: usize = 6 << 20;
+
+/// The parts of the registry's memory, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Budget {
+    /// For the records of the topic, and for parsed schemas.
+    pub(super) image: usize,
+    /// For the bodies of open requests. Their parsed forms may take as much again.
+    pub(super) bodies: usize,
+    /// For the answers that are not sent yet.
+    pub(super) answers: usize,
+}
+
+impl Budget {
+    /// The registry takes about a quarter of the memory that the process may use.
+    pub(super) fn of(process_bytes: u64) -> Self {
+        let quarter = usize::try_from(process_bytes / 4).unwrap_or(usize::MAX);
+        let (bodies, answers) =
+            ((quarter / 16).clamp(PART_BYTES_MIN, 64 << 20), (quarter / 8).clamp(PART_BYTES_MIN, 1 << 30));
+        Self { image: quarter / 4 * 3, bodies, answers }
+    }
+}
 
 pub(super) struct Room {
-    request_bytes: Semaphore,
-    large_answers: Arc<Semaphore>,
+    requests: Semaphore,
+    answers: Arc<Semaphore>,
 }
 
 struct Large {
@@ -28,24 +48,25 @@ impl AsRef<[u8]> for Large {
 }
 
 impl Room {
-    pub(super) fn new() -> Self {
-        let large_answers = Arc::new(Semaphore::new(LARGE_ANSWERS_MAX));
-        Self { request_bytes: Semaphore::new(REQUEST_BYTES_MAX), large_answers }
+    pub(super) fn new(budget: Budget) -> Self {
+        Self { requests: Semaphore::new(budget.bodies), answers: Arc::new(Semaphore::new(budget.answers)) }
     }
 
-    /// Counts a body until the result is dropped. `None` if there is no room.
+    /// Counts a parsed body until the result is dropped. `None` if there is no room.
     pub(super) fn for_request(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        self.request_bytes.try_acquire_many(bytes as u32).ok()
+        self.requests.try_acquire_many(beyond_small(bytes)?).ok()
     }
 
-    /// Counts a large answer until it is sent. `None` if there is no room.
-    pub(super) fn for_answer(&self, body: String) -> Option<Bytes> {
-        if body.len() <= SMALL_BYTES_MAX {
-            return Some(body.into());
-        }
-        let place = Arc::clone(&self.large_answers).try_acquire_owned().ok()?;
+    /// Counts an answer until it is sent. `None` if there is no room.
+    pub(super) fn for_answer(&self, mut body: String) -> Option<Bytes> {
+        let place = Arc::clone(&self.answers).try_acquire_many_owned(beyond_small(body.len())?).ok()?;
+        body.shrink_to_fit();
         Some(Bytes::from_owner(Large { body, _place: place }))
     }
+}
+
+fn beyond_small(bytes: usize) -> Option<u32> {
+    bytes.saturating_sub(SMALL_BYTES).try_into().ok()
 }
 
 #[cfg(test)]
@@ -53,21 +74,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_without_a_body_always_has_room() {
-        let room = Room::new();
-        let all = room.for_request(REQUEST_BYTES_MAX).unwrap();
-        assert!(room.for_request(1).is_none() && room.for_request(0).is_some());
+    fn a_small_request_always_has_room() {
+        let room = Room::new(Budget::of(0));
+        let all = room.for_request(PART_BYTES_MIN + SMALL_BYTES).unwrap();
+        assert!(room.for_request(SMALL_BYTES + 1).is_none() && room.for_request(SMALL_BYTES).is_some());
         drop(all);
-        assert!(room.for_request(1).is_some());
+        assert!(room.for_request(SMALL_BYTES + 1).is_some());
     }
 
     #[test]
     fn only_a_large_answer_is_refused_while_others_are_unsent() {
-        let room = Room::new();
+        let room = Room::new(Budget::of(0));
         let answer = |bytes: usize| room.for_answer("x".repeat(bytes));
-        let unsent: Vec<Bytes> = (0..LARGE_ANSWERS_MAX).map(|_| answer(SMALL_BYTES_MAX + 1).unwrap()).collect();
-        assert!(answer(SMALL_BYTES_MAX + 1).is_none() && answer(SMALL_BYTES_MAX).is_some());
+        let unsent = answer(PART_BYTES_MIN + SMALL_BYTES).unwrap();
+        assert!(answer(SMALL_BYTES + 1).is_none() && answer(SMALL_BYTES).is_some());
         drop(unsent);
-        assert!(answer(SMALL_BYTES_MAX + 1).is_some());
+        assert!(answer(SMALL_BYTES + 1).is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! The registry's copy of its topic, and the waits between a request and its answer.
+//! The waits between a request and its answer, and the task that follows the topic.
 //!
 //! Only a known id is answered at once. Every other answer follows a read to the end of the topic that began after the request
 //! arrived. A change is decided at that end, appended if the log still ends there, and otherwise decided again.
@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_metrics::activity::SchemaRegistry;
-use milena_registry::{Image, Level, Outcome, Request, Response, Settings};
+use milena_registry::{Level, Need, Outcome, Request, Response, Settings};
 use milena_server::node::Node;
-use milena_server::schemas::{self, Appended, Caller, Failure, Position, Read};
+use milena_server::schemas::{self, Appended, Caller, Failure, Position};
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
@@ -21,7 +21,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::LOGGER;
-use super::load::Load;
+use super::rights::authorize;
+use super::room::Budget;
+use super::state::State;
 
 /// Time limit for a request that changes nothing.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
@@ -53,6 +55,7 @@ pub(super) struct Store {
     node: Arc<Node>,
     runtime: Handle,
     compatibility: Level,
+    budget: Budget,
     state: RefCell<State>,
     /// When the topic was last read from its start.
     load_began_ms: Cell<i64>,
@@ -63,19 +66,6 @@ pub(super) struct Store {
     /// Orders the changes of this node.
     writing: Mutex<()>,
     waiting: Semaphore,
-}
-
-/// The committed records up to a position.
-#[derive(Default)]
-struct State {
-    image: Image,
-    /// `None` before the first read, and without a topic.
-    position: Option<Position>,
-    /// Whether the image has reached the end of the topic once.
-    is_loaded: bool,
-    /// The number of batches that were skipped.
-    unreadable: usize,
-    load: Load,
 }
 
 /// The result of one attempt to answer.
@@ -90,12 +80,13 @@ enum Attempt {
 }
 
 impl Store {
-    pub(super) fn new(node: Arc<Node>, runtime: Handle, compatibility: Level) -> Self {
+    pub(super) fn new(node: Arc<Node>, runtime: Handle, compatibility: Level, budget: Budget) -> Self {
         Self {
             node,
             runtime,
             compatibility,
-            state: RefCell::default(),
+            budget,
+            state: RefCell::new(State::new(budget.image)),
             load_began_ms: Cell::new(0),
             reads_begun: Cell::new(0),
             last_read: Mutex::new((0, Ok(()))),
@@ -180,26 +171,20 @@ impl Store {
             return Ok(Attempt::OutOfTurn);
         }
 
-        let read_only = match self.unfitness() {
-            None => self.other_writer().await?,
-            unfitness => unfitness,
-        };
+        let read_only = self.why_read_only().await?;
         if position != self.state.borrow().position {
             return Ok(Attempt::Again);
         }
         if read_only.is_some() {
             return Ok(Attempt::Answered(self.decide(call, read_only).response));
         }
-        let node = Arc::clone(&self.node);
         let Some(at) = position else {
+            let node = Arc::clone(&self.node);
             return self.on_broker(async move { schemas::create_topic(&node).await }).await.map(|()| Attempt::Again);
         };
 
-        let records = Arc::new(records);
-        let sent = Arc::clone(&records);
-        match self.on_broker(async move { schemas::append(&node, at, &sent, patience).await }).await? {
-            Appended::Committed(end) => {
-                self.state.borrow_mut().add_own(at, &records, end);
+        match self.append(at, records, patience).await? {
+            Appended::Committed(_) => {
                 let Call { caller: Caller { principal, host }, method, target, .. } = call;
                 let principal = principal.as_str().escape_debug().to_string();
                 tracing::info!(target: LOGGER, "{principal:.200} at {host} has changed the schemas: {method} {target:.400}");
@@ -207,7 +192,37 @@ impl Store {
             }
             Appended::Conflict => Ok(Attempt::Again),
             Appended::Unknown(reason) => Ok(Attempt::Unknown(reason)),
+            Appended::TooLarge(reason) => Ok(Attempt::Answered(Response::error(413, 413, reason))),
         }
+    }
+
+    async fn append(
+        &self,
+        at: Position,
+        records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        patience: Duration,
+    ) -> Result<Appended, Failure> {
+        let (node, records) = (Arc::clone(&self.node), Arc::new(records));
+        let sent = Arc::clone(&records);
+        let appended = self.on_broker(async move { schemas::append(&node, at, &sent, patience).await }).await?;
+        if let Appended::Committed(end) = appended {
+            self.state.borrow_mut().add_own(at, &records, end);
+        }
+        Ok(appended)
+    }
+
+    /// Writes the reservations of the ids that the topic has lost, so that they outlive this process. A failure leaves them owed.
+    async fn save_lost_ids(&self) -> Result<(), Failure> {
+        let (position, records) = {
+            let state = self.state.borrow();
+            (state.position, state.image.owed_records(self.node.now()))
+        };
+        if let Some(at) = position.filter(|_| !records.is_empty())
+            && self.why_read_only().await?.is_none()
+        {
+            self.append(at, records, PLACE_KEPT_FOR).await?;
+        }
+        Ok(())
     }
 
     fn decide(&self, call: &Call<'_>, read_only: Option<String>) -> Outcome {
@@ -216,8 +231,14 @@ impl Store {
         let topic = metadata.topics.by_name(self.node.config.schema_topic());
         let parting = topic.and_then(|topic| metadata.mirrors.partition(topic.id, 0).parting);
         let forced_stop_ms = parting.filter(|parting| parting.is_forced).map(|parting| parting.at_ms);
-        let settings =
-            Settings { compatibility: self.compatibility, read_only, forced_stop_ms, may_describe: &may_describe };
+        let settings = Settings {
+            compatibility: self.compatibility,
+            read_only,
+            forced_stop_ms,
+            may_describe: &may_describe,
+            authorize: &|need: &Need| authorize(&self.node, call.caller, need),
+            list_bytes_max: self.budget.answers,
+        };
         self.state.borrow().image.answer(call.request, &settings, self.node.now())
     }
 
@@ -274,6 +295,12 @@ impl Store {
                 tracing::warn!(target: LOGGER, "The schema registry serves only reads: {reason}");
             }
             report.unfitness = unfitness;
+            let lost_ids = self.state.borrow().image.lost_ids();
+            if let Some(reason) = lost_ids.as_ref().filter(|_| report.lost_ids.is_none()) {
+                tracing::warn!(target: LOGGER, "The schema registry gives out no new ids: {reason}");
+            }
+            report.lost_ids = lost_ids;
+            _ = self.save_lost_ids().await;
             report.other_writer = if is_idle { None } else { self.other_writer().await.ok().flatten() };
 
             let (is_loaded, position) = {
@@ -281,7 +308,8 @@ impl Store {
                 (state.is_loaded, state.position)
             };
             report.is_loaded = is_loaded || is_idle;
-            if position != counted {
+            let has_checked = is_loaded && self.state.borrow_mut().image.check_texts();
+            if position != counted || has_checked {
                 counted = position;
                 self.state.borrow().count(&mut report);
             }
@@ -297,6 +325,13 @@ impl Store {
         })
     }
 
+    async fn why_read_only(&self) -> Result<Option<String>, Failure> {
+        match self.unfitness() {
+            None => self.other_writer().await,
+            unfitness => Ok(unfitness),
+        }
+    }
+
     async fn other_writer(&self) -> Result<Option<String>, Failure> {
         let node = Arc::clone(&self.node);
         self.on_broker(async move { schemas::other_writer(&node).await }).await
@@ -310,64 +345,6 @@ impl Store {
         let mut task = JoinSet::new();
         task.spawn_on(work, &self.runtime);
         task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Failure::passing("the node is stopping")))
-    }
-}
-
-impl State {
-    /// Adds the result of a read that began at `from`. Returns whether the state is at the end of the topic.
-    fn add(&mut self, from: Option<Position>, read: Read, is_late: bool) -> bool {
-        if from != self.position {
-            // An append of this node was committed meanwhile.
-            return false;
-        }
-        let batches = match read {
-            Read::Batches(batches) => batches,
-            Read::NoTopic | Read::Diverged => {
-                if from.is_some() {
-                    tracing::warn!(target: LOGGER, "The topic of the schema registry was replaced, or has lost records");
-                }
-                *self = Self { is_loaded: matches!(read, Read::NoTopic), ..Self::default() };
-                return self.is_loaded;
-            }
-        };
-
-        let was_loaded = self.is_loaded && from.is_some();
-        let replayed = batches.replay(&mut |key, value| self.image.apply(key, value));
-        if was_loaded && replayed.missing > 0 {
-            // Compaction may have removed the tombstone of a record that the image has.
-            *self = Self::default();
-            return false;
-        }
-        if !was_loaded {
-            self.load.add(replayed.missing, is_late);
-            if let Some(load) = self.load.repetition().filter(|_| batches.is_at_end()) {
-                *self = Self { load, ..Self::default() };
-                return false;
-            }
-        }
-        self.position = Some(batches.end());
-        self.unreadable += replayed.unreadable;
-        self.is_loaded = was_loaded || batches.is_at_end();
-        batches.is_at_end()
-    }
-
-    /// Adds the committed records of this node, unless a read has brought them already.
-    fn add_own(&mut self, at: Position, records: &[(Vec<u8>, Option<Vec<u8>>)], end: Position) {
-        if self.position == Some(at) {
-            for (key, value) in records {
-                self.image.apply(key, value.as_deref());
-            }
-            self.position = Some(end);
-        }
-    }
-
-    fn count(&self, report: &mut SchemaRegistry) {
-        let notes = self.image.notes();
-        report.subjects = notes.subjects;
-        report.schemas = notes.schemas;
-        report.unknown_keys = notes.unknown_keys;
-        report.bad_records = notes.bad_records;
-        report.conflicts = notes.conflicts;
     }
 }
 

@@ -27,6 +27,8 @@ pub(super) type Place = (String, i32);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Version {
     pub(super) id: i32,
+    /// An older registry has none.
+    pub(super) guid: Option<String>,
     pub(super) is_deleted: bool,
     /// The object that registers the schema or looks it up.
     pub(super) body: Json,
@@ -57,7 +59,8 @@ impl Version {
         };
         let references = answer.get("references").and_then(Json::as_array).unwrap_or_default();
         let references = references.iter().map(reference).collect::<Option<Vec<_>>>()?;
-        Some(Self { id: answer.get("id")?.as_number()?, is_deleted, body: comparable(members), references })
+        let guid = answer.get("guid").and_then(Json::as_str).map(str::to_owned);
+        Some(Self { id: answer.get("id")?.as_number()?, guid, is_deleted, body: comparable(members), references })
     }
 }
 
@@ -269,7 +272,7 @@ mod tests {
         let parse = |text: &str| Version::parse(":.c:a", &Json::parse(text).unwrap(), false);
         let short = parse(r#"{"id":1,"schema":"x"}"#).unwrap();
         let long = r#"{"schemaType":"AVRO","references":[],"metadata":null,"guid":"g","ts":5,"schema":"x","id":1}"#;
-        assert_eq!(parse(long), Some(short));
+        assert_eq!(parse(long), Some(Version { guid: Some("g".to_owned()), ..short }));
         assert_eq!([parse(r#"{"id":1}"#), parse(r#"{"schema":"x"}"#), parse("[]")], [None, None, None]);
 
         let referring = parse(r#"{"id":1,"schema":"x","references":[{"subject":"b","version":2}]}"#).unwrap();

@@ -58,6 +58,7 @@ pub(super) fn versions(old: &Contents, new: &Contents) -> Vec<Step> {
             let mut members = there.body.as_object().unwrap_or_default().to_vec();
             let numbers = [("id", there.id), ("version", place.1)];
             members.extend(numbers.map(|(key, number)| (key.to_owned(), Json::from(i64::from(number)))));
+            members.extend(there.guid.as_deref().map(|guid| ("guid".to_owned(), guid.into())));
             changes.push(Step { method: "POST", path: path.clone(), body: Some(Json::Object(members)) });
         }
         if there.is_deleted {

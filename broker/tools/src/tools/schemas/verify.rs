@@ -26,6 +26,9 @@ pub(super) fn differences(old: &Contents, new: &Contents) -> Vec<String> {
         if there.id != here.id {
             lines.push(line(place, &both("the id", &there.id.to_string(), &here.id.to_string())));
         }
+        if let Some((old, new)) = there.guid.as_ref().zip(here.guid.as_ref()).filter(|(old, new)| old != new) {
+            lines.push(line(place, &both("the GUID", old, new)));
+        }
         if there.is_deleted != here.is_deleted {
             let which = if there.is_deleted { "old" } else { "new" };
             lines.push(line(place, &format!("it is deleted only in the {which} registry")));

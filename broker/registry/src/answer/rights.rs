@@ -1,0 +1,112 @@
+//! The rights that a request needs. They are those of the subject's topic.
+//!
+//! Clients name the subjects of references themselves, so these belong to no topic. Every login may therefore read a *shared*
+//! version, find it by its text, and refer to it. Its text is no secret: every login may read it by its id.
+
+use milena_schema::Format;
+
+use super::Call;
+use crate::record::Version;
+use crate::request::{Offer, Read, Route, Which};
+use crate::response::Response;
+use crate::subject;
+
+/// A right that the caller must have.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// Describe on this topic.
+    Describe(String),
+    /// Write on this topic.
+    Write(String),
+    /// AlterConfigs on this topic.
+    AlterConfigs(String),
+    /// AlterConfigs on the cluster.
+    AlterCluster,
+}
+
+impl<'a> Call<'a> {
+    /// Checks the rights that follow from the route. An import and some modes also need [`Need::AlterCluster`].
+    pub(super) fn authorize(&self) -> Result<(), Response> {
+        let topic = |subject: &str| subject::topic(subject).to_owned();
+        let need = match &self.request.route {
+            Route::Register(subject, _) => Need::Write(topic(subject)),
+            Route::GetSetting(_, scope) if subject::is_context(scope) => return Ok(()),
+            Route::Read(subject, _) | Route::GetSetting(_, subject) => Need::Describe(topic(subject)),
+            Route::PutSetting(_, scope, _) | Route::DeleteSetting(_, scope) if subject::is_context(scope) => {
+                Need::AlterCluster
+            }
+            Route::Delete(subject, _) | Route::PutSetting(_, subject, _) | Route::DeleteSetting(_, subject) => {
+                Need::AlterConfigs(topic(subject))
+            }
+            Route::DeleteContext(_) | Route::SkipIds(_) => Need::AlterCluster,
+            Route::Root
+            | Route::Types
+            | Route::Contexts
+            | Route::Schemas
+            | Route::Subjects
+            | Route::Id(..)
+            | Route::Guid(_)
+            | Route::IdsOfGuid(_) => return Ok(()),
+        };
+        self.require(&need)?;
+        if let Route::Register(subject, offer)
+        | Route::Read(subject, Read::LookUp(offer) | Read::Compatibility(_, offer)) = &self.request.route
+        {
+            return self.authorize_references(subject, offer);
+        }
+        Ok(())
+    }
+
+    pub(super) fn require(&self, need: &Need) -> Result<(), Response> {
+        (self.settings.authorize)(need)
+    }
+
+    /// The answer to a request that only finds a shared version. It needs no right on the subject.
+    pub(super) fn answer_if_shared(&self) -> Option<Response> {
+        let (Route::Read(subject, _) | Route::Register(subject, _)) = &self.request.route else { return None };
+        if !self.image.versions(subject).any(|version| self.is_shared(version))
+            || self.behind_alias(subject).ok()? != *subject
+        {
+            return None;
+        }
+        let is_open = |offer: &Offer| self.closed_references(subject, offer).all(|target| self.may_see(&target));
+        let version = match &self.request.route {
+            Route::Read(_, Read::Version(which) | Read::Text(which)) => {
+                self.version(subject, *which, self.request.has("deleted")).ok()
+            }
+            Route::Read(_, Read::LookUp(offer)) if is_open(offer) => self.look_up(subject, offer).ok(),
+            Route::Register(_, offer) if is_open(offer) => self.known(&self.sought(subject, offer).ok()?, offer),
+            _ => None,
+        };
+        let version = version.filter(|version| self.is_shared(version))?;
+        Some(match &self.request.route {
+            Route::Read(_, Read::Text(_)) => Response::ok(self.shown(version).ok()?.text),
+            _ => Response::ok(self.describe(version).ok()?),
+        })
+    }
+
+    /// Whether a schema refers to the version, or a Protobuf serializer has named its subject after an import.
+    fn is_shared(&self, version: &Version) -> bool {
+        let is_import =
+            version.definition.format() == Some(Format::Protobuf) && version.subject().strip_suffix(".proto").is_some();
+        is_import || self.image.referrers(&version.place).next().is_some()
+    }
+
+    fn authorize_references(&self, subject: &str, offer: &Offer) -> Result<(), Response> {
+        let mut targets = self.closed_references(subject, offer);
+        targets.try_for_each(|target| self.require(&Need::Describe(subject::topic(&target).to_owned())))
+    }
+
+    /// The subjects of the referenced versions that are not shared.
+    fn closed_references<'b>(
+        &'b self,
+        subject: &'b str,
+        offer: &'b Offer,
+    ) -> impl Iterator<Item = String> + use<'a, 'b> {
+        let targets = offer.definition.references.iter().map(|link| link.target(subject));
+        targets.filter_map(|(target, number)| {
+            let which = if number == -1 { Which::Latest } else { Which::Number(number) };
+            (!self.version(&target, which, true).is_ok_and(|version| self.is_shared(version))).then_some(target)
+        })
+    }
+}
