@@ -201,8 +201,8 @@ impl Tools {
     /// A Python of its own for one package, in `<name>`.
     fn install_python(&self, name: &str, package: &str, extras: &[&str]) -> Outcome {
         let dir = self.dir.join(name);
-        let complete = dir.join("complete");
-        if complete.exists() {
+        let (complete, packages) = (dir.join("complete"), format!("{package} {}", extras.join(" ")));
+        if fs::read_to_string(&complete).is_ok_and(|installed| installed == packages) {
             return Ok(());
         }
         say(&format!("pip: {package} into {}", dir.display()));
@@ -211,7 +211,7 @@ impl Tools {
         pip.arg("--python").arg(dir.join("bin/python"));
         pip.args(["install", "--quiet", "--disable-pip-version-check", package]);
         download(pip.args(extras))?;
-        fs::write(complete, "")?;
+        fs::write(complete, packages)?;
         Ok(())
     }
 

@@ -1,5 +1,9 @@
 //! The schema registry in the broker: its topic, its writers, and its logins. `milena-registry` tests the API itself.
 
+mod ids;
+mod memory;
+mod upgrade;
+
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -90,6 +94,20 @@ fn nodes(count: i32) -> Nodes {
     Nodes::new(count, Voters::Fixed).with_binary(MILENA)
 }
 
+/// Appends version 1 of subjects as another registry does, each with its id and its Avro text.
+fn append_versions(nodes: &Nodes, versions: &[(&str, i32, &str)]) {
+    for (subject, id, schema) in versions {
+        let key = format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}}"#);
+        append(nodes, &key, &json!({"subject": subject, "version": 1, "id": id, "schema": schema, "deleted": false}));
+    }
+}
+
+fn append(nodes: &Nodes, key: &str, value: &Value) {
+    let mut batch = BatchBuilder::new();
+    batch.append(jiff::Timestamp::now().as_millisecond(), Some(key.as_bytes()), Some(value.to_string().as_bytes()), []);
+    Client::connect(nodes.address(1)).append_batch(SCHEMAS, batch.build().unwrap().freeze());
+}
+
 fn until_the_doctor_finds(nodes: &Nodes, id: &str) {
     until(&format!("the doctor finds {id}"), || nodes.try_run("doctor").stdout.contains(id).then_some(()));
 }
@@ -177,18 +195,8 @@ fn an_existing_topic_is_only_read_until_it_is_safe_to_write() {
     nodes.start_all();
     let mut client = Client::connect(nodes.address(1));
     client.create_topic(SCHEMAS, 1, &[("compression.type", "zstd")]);
-    let mut batch = BatchBuilder::new();
-    let now = jiff::Timestamp::now().as_millisecond();
-    for (key, value) in [
-        (
-            r#"{"keytype":"SCHEMA","subject":"old","version":1,"magic":1}"#,
-            r#"{"subject":"old","version":1,"id":7,"schema":"\"string\"","deleted":false}"#,
-        ),
-        (r#"{"keytype":"OF_THE_FUTURE","magic":0}"#, "{}"),
-    ] {
-        batch.append(now, Some(key.as_bytes()), Some(value.as_bytes()), []);
-    }
-    client.append_batch(SCHEMAS, batch.build().unwrap().freeze());
+    append_versions(&nodes, &[("old", 7, "\"string\"")]);
+    append(&nodes, r#"{"keytype":"OF_THE_FUTURE","magic":0}"#, &json!({}));
     let http = Http::of(&mut nodes, 1);
     nodes.restart(1);
 
@@ -264,6 +272,22 @@ fn a_secured_cluster_needs_a_login_and_the_acls_of_the_topic() {
         assert_eq!(user.status("DELETE /subjects/orders-value"), 403);
         assert_eq!(user.call("PUT /config", r#"{"compatibility":"NONE"}"#).0, 403);
     }
+
+    // A Protobuf serializer registers each import, and a consumer reads it by its subject.
+    let money = json!({"schemaType": "PROTOBUF", "schema": "message Money {}"}).to_string();
+    assert_eq!(ann.call("POST /subjects/money.proto/versions", &money).0, 403);
+    for user in [&admin, &ann] {
+        assert_eq!(user.call("POST /subjects/money.proto/versions", &money).0, 200);
+    }
+    let references = json!([{"name": "money.proto", "subject": "money.proto", "version": 1}]);
+    let order = json!({"schemaType": "PROTOBUF", "schema": "import 'money.proto';", "references": references});
+    assert_eq!(ann.call("POST /subjects/orders-key/versions", &order.to_string()).0, 200);
+    assert_eq!(ann.status("GET /subjects/money.proto/versions/1"), 200);
+
+    nodes.run("acls --add --allow-principal User:ann --operation All --topic orders");
+    assert_eq!(ann.call("PUT /mode/orders-key?force=true", r#"{"mode":"IMPORT"}"#).0, 403);
+    assert_eq!(admin.call("PUT /mode", r#"{"mode":"READONLY"}"#).0, 200);
+    assert_eq!(ann.call("PUT /mode/orders-key", r#"{"mode":"READWRITE"}"#).0, 403);
 
     nodes.run("configs --alter --user ann --delete-config SCRAM-SHA-256");
     assert_eq!(ann.status("GET /subjects"), 401);

@@ -24,6 +24,8 @@ use crate::{
 
 /// The extensions of the schemas' files.
 const FORMATS: [&str; 3] = ["avsc", "proto", "json"];
+/// The Python that has the serializers, among the tools.
+pub(super) const PYTHON: &str = "confluent-kafka-schemas-2.16.2/bin/python";
 const ORDER: &str = r#"{"id":7,"customer":{"name":"Ada"}}"#;
 /// The hex digits of byte 0 and of the id.
 const PREFIX_DIGITS: usize = 10;
@@ -51,7 +53,7 @@ impl Library {
     fn perform(self, site: &Site, registry: &Registry, tasks: &[String]) -> Outcome<Vec<String>> {
         let tools = site.tools.dir.canonicalize()?;
         let (program, arguments) = match self {
-            Self::Python => (tools.join("confluent-kafka-schemas-2.16.2/bin/python"), vec!["../python/schemas.py"]),
+            Self::Python => (tools.join(PYTHON), vec!["../python/schemas.py"]),
             Self::ConfluentNode => ("node".into(), vec!["../javascript/schemas.js", "confluent"]),
             Self::Kafkajs => ("node".into(), vec!["../javascript/schemas.js", "kafkajs"]),
             Self::FranzGo => (tools.join("franz-go/schemas"), Vec::new()),
@@ -115,8 +117,7 @@ pub(super) fn run(site: &Site, registry: &Registry, libraries: &[Library]) -> Ou
 fn read_with_console_consumer(site: &Site, registry: &Registry, written: &[Written]) -> Outcome {
     let mut records = vec![(b"plain".to_vec(), Some(b"\0\0\x0F\0\0x".to_vec()))];
     for Written { hex, .. } in written {
-        let bytes = (0..hex.len() / 2).map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16));
-        let bytes = bytes.collect::<Result<Vec<_>, _>>()?;
+        let bytes = from_hex(hex)?;
         records.push((bytes.clone(), Some(bytes)));
     }
     let count = records.len();
@@ -140,4 +141,9 @@ fn read_with_console_consumer(site: &Site, registry: &Registry, written: &[Writt
         order.require_order("console-consumer", value)?;
     }
     Ok(())
+}
+
+pub(super) fn from_hex(hex: &str) -> Outcome<Vec<u8>> {
+    let bytes = (0..hex.len() / 2).map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16));
+    Ok(bytes.collect::<Result<_, _>>()?)
 }

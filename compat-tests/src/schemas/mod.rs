@@ -4,6 +4,7 @@ mod clients;
 mod kills;
 mod load;
 mod registry;
+mod round_trip;
 mod takeover;
 
 use std::{fmt::Write as _, path::Path};
@@ -55,6 +56,7 @@ const CASES: &[(&str, Case)] = &[
     ("python", |tools, name| on(tools, name, ONE, |site, all| clients::run(site, &all[0], &[Library::Python]))),
     ("two-kills", |tools, name| on(tools, name, THREE, |site, all| kills::run(site, all, 2))),
     ("clients", |tools, name| on(tools, name, ONE, |site, all| clients::run(site, &all[0], &Library::ALL))),
+    ("round-trip", |tools, name| on(tools, name, ONE, |site, all| round_trip::run(site, &all[0]))),
     ("takeover", takeover::run),
     ("adoption", |tools, name| after(takeover::on_kafka, tools, name, ONE, takeover::adopt_and_release)),
     ("many-kills", |tools, name| on(tools, name, THREE, |site, all| kills::run(site, all, 20))),

@@ -43,7 +43,7 @@ pub(crate) const PARTS: &[Part] = &[
         ],
         input: TestBuild,
         covers: "protocol/src/schema broker/server broker/src broker/console broker/doctor broker/metrics broker/http broker/client broker/tools broker/rebalance \
-                 broker/sasl broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/",
+                 broker/sasl broker/registry broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/",
         minutes: 20,
         steps: &[Call("the tests that `cargo test` ignores", steps::ignored_tests), Run(&["compat guides --all"])],
     },
@@ -129,7 +129,7 @@ pub(crate) const PARTS: &[Part] = &[
         tools: &[Librdkafka, Kafka, SchemaClients, FranzGo],
         input: TestBuild,
         covers: "broker/schema broker/registry broker/src/monitoring broker/server/src/schema broker/client broker/http \
-                 compat-tests/src/schemas compat-tests/schemas compat-tests/go compat-tests/javascript compat-tests/python",
+                 compat-tests/src/schemas compat-tests/schemas compat-tests/go compat-tests/java compat-tests/python",
         minutes: 5,
         steps: &[Run(&["compat schemas --all"])],
     },

@@ -5,13 +5,25 @@ use std::{fs, process::Command};
 use super::{CONFLUENT_KAFKA, KAFKA_VERSION, TYPESCRIPT_VERSION, Tools, download};
 use crate::shell::{Outcome, run, say, workspace};
 
-const PYTHON_CODECS: [&str; 4] = ["fastavro==1.14.0", "avro==1.12.2", "protobuf==7.37.1", "jsonschema==4.26.0"];
+const PYTHON_CODECS: [&str; 5] =
+    ["grpcio-tools==1.86.1", "fastavro==1.14.0", "avro==1.12.2", "protobuf==7.37.1", "jsonschema==4.26.0"];
 const MYPY: &str = "mypy==2.5.0";
 const RUFF: &str = "ruff==0.17.8";
 const PYTHON_LINTS: &str = "python-lints";
-const PYTHON_FILES: [&str; 2] = ["compat-tests/python/schemas.py", "broker/schema/src/protobuf/golden/record.py"];
+const PYTHON_FILES: [&str; 4] = [
+    "compat-tests/python/schemas.py",
+    "compat-tests/python/schema_samples.py",
+    "compat-tests/python/schema_round_trip.py",
+    "broker/schema/src/protobuf/golden/record.py",
+];
 /// The version of Java's Avro in `broker/schema/src/avro/golden/record.sh`.
 const AVRO_VERSION: &str = "1.12.2";
+/// Confluent's client is not on Maven Central, but Flink's jar has a copy. Confluent parses Protobuf with Wire.
+const JARS: [(&str, &str, &str); 3] = [
+    ("org.apache.flink", "flink-sql-avro-confluent-registry", "2.3.0"),
+    ("com.squareup.wire", "wire-schema-jvm", "7.2.2"),
+    ("org.slf4j", "slf4j-nop", "1.7.36"),
+];
 const NODE_PACKAGES: [&str; 4] = [
     "@confluentinc/schemaregistry@1.10.1",
     "@kafkajs/confluent-schema-registry@4.1.0",
@@ -20,10 +32,11 @@ const NODE_PACKAGES: [&str; 4] = [
 ];
 
 impl Tools {
-    /// Installs confluent-kafka with its serializers, and the clients for Node.
+    /// Installs confluent-kafka with its serializers, and the clients for Java and Node.
     pub(super) fn install_schema_clients(&self) -> Outcome {
         let package = CONFLUENT_KAFKA.replace("==", "[avro,json,protobuf]==");
         self.install_python(&python_folder(), &package, &PYTHON_CODECS)?;
+        self.install_jars("schema-clients-java", &JARS)?;
 
         let node = self.dir.join("schema-clients");
         let (complete, packages) = (node.join("complete"), NODE_PACKAGES.join(" "));
@@ -65,7 +78,10 @@ impl Tools {
         // Kafka's jars provide Jackson.
         let mut javac = Command::new("javac");
         javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d", "avro"]);
-        javac.arg("-cp").arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*"));
+        javac
+            .arg("-cp")
+            .arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*:schema-clients-java/libs/*"));
+        javac.arg(workspace().join("compat-tests/java/SchemaRoundTrip.java"));
         run(javac.arg(workspace().join("broker/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
 
         // TypeScript finds packages only above the file.

@@ -40,7 +40,7 @@ pub(crate) enum Tool {
     Clients,
     Telegraf,
     FranzGo,
-    /// The serializers for Python and Node.
+    /// The clients of schema registries for Python, Node and Java.
     SchemaClients,
     Chromium,
     Prometheus,
@@ -120,7 +120,7 @@ impl Tool {
                 [&JAVA[..], &[VENV, NPM, rsyslog]].concat()
             }
             Self::Telegraf | Self::FranzGo => vec![GO],
-            Self::SchemaClients => vec![VENV, NPM],
+            Self::SchemaClients => [&JAVA[..], &[VENV, NPM]].concat(),
             Self::Chromium => vec![package(&["chromium"], || is_installed("chromium"))],
             Self::Kerberos => vec![
                 package(&["libsasl2-modules-gssapi-mit"], || has_file("/usr/lib", "sasl2/libgssapiv2.so")),
