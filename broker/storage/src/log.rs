@@ -121,6 +121,8 @@ pub struct Log {
     leader_epochs: Arc<LeaderEpochs>,
     /// `leader-epoch-checkpoint` could not be written because the disk was full.
     leader_epochs_unwritten: bool,
+    /// Whether a power cut could still take `partition.metadata`.
+    is_topic_id_unsynced: bool,
     is_offline: bool,
     /// Why the log is offline, if its disk is not the reason.
     broken_invariant: Option<BrokenInvariant>,
@@ -180,6 +182,9 @@ impl Log {
             snapshots: loaded.snapshots,
             leader_epochs,
             leader_epochs_unwritten: false,
+            // An earlier process may have written the file of an empty log, and was killed before it synced that.
+            is_topic_id_unsynced: open.topic_id.is_some()
+                && (loaded.has_written_topic_id || loaded.log_end_offset == loaded.log_start_offset),
             is_offline: false,
             broken_invariant: None,
         };

@@ -54,12 +54,14 @@ pub(crate) struct Loaded {
     pub(crate) unsynced: Vec<Arc<Segment>>,
     /// Whether the directory or one of its small files was changed.
     pub(crate) names_changed: bool,
+    pub(crate) has_written_topic_id: bool,
     pub(crate) report: RecoveryReport,
 }
 
 pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, StorageError> {
     let report = RecoveryReport::default();
-    let mut loader = Loader { open, place, report, names_changed: false, lacks_snapshots: false };
+    let mut loader =
+        Loader { open, place, report, names_changed: false, has_written_topic_id: false, lacks_snapshots: false };
     loader.create_dir()?;
     let listing = loader.finish_interrupted_work()?;
     loader.topic_id(&listing)?;
@@ -75,6 +77,7 @@ struct Loader<'a> {
     place: &'a Arc<Place>,
     report: RecoveryReport,
     names_changed: bool,
+    has_written_topic_id: bool,
     /// A snapshot could not be written because the disk is full.
     lacks_snapshots: bool,
 }
@@ -120,7 +123,7 @@ impl Loader<'_> {
                 Err(_) => {}
             }
         }
-        self.names_changed = true;
+        (self.names_changed, self.has_written_topic_id) = (true, true);
         let bytes = checkpoint::encode_partition_metadata(expected);
         self.place.disk().replace_unsynced(&path, &bytes).map_err(DiskError::new("write", &path))?;
         Ok(())
@@ -251,6 +254,7 @@ impl Loader<'_> {
             leader_epochs_changed,
             unsynced,
             names_changed: self.names_changed,
+            has_written_topic_id: self.has_written_topic_id,
             report: self.report,
         })
     }

@@ -158,7 +158,7 @@ impl SyncHandle {
     }
 }
 
-fn sync_file(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+pub(crate) fn sync_file(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     let file = disk.open(path, Open::Write).map_err(DiskError::new("open", path));
     unless_gone(file.and_then(|file| file.sync_data().map_err(DiskError::new("sync", path))))
 }

@@ -250,3 +250,30 @@ fn a_cut_that_is_interrupted_leaves_a_log_that_can_be_cut_again() {
         }
     }
 }
+
+#[test]
+fn records_never_outlive_the_id_of_their_topic() {
+    let mut survivals = 0;
+    for seed in 0..100 {
+        let disk = SimDisk::new(seed);
+        let opener = Opener::sim(&disk);
+        // The second log finds the file that the first has written and not synced.
+        let mut log = if seed % 2 == 0 {
+            opener.open()
+        } else {
+            drop(opener.open());
+            disk.crash(Crash::Process);
+            opener.open()
+        };
+        append(&mut log, &["old"]);
+        drop(log);
+        disk.crash(Crash::Power(seed));
+
+        if disk.bytes(&opener.dir.join("00000000000000000000.log")).is_some_and(|bytes| !bytes.is_empty()) {
+            survivals += 1;
+            let recreated = Opener { topic_id: uuid::Uuid::from_u128(8), ..opener };
+            assert!(recreated.try_open().is_err(), "seed {seed}");
+        }
+    }
+    assert!(survivals > 0);
+}

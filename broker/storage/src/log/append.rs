@@ -12,12 +12,14 @@ use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset,
 
 use super::Log;
 use crate::append_origin::AppendOrigin;
+use crate::checkpoint::PARTITION_METADATA;
 use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, UnexpectedAppendOffset};
 use crate::log_config::{LogConfig, MirrorPhase};
 use crate::planted::{self, Bug};
 use crate::producer_state::{Checked, EndTxn};
 use crate::replay::{self, end_txn_of};
 use crate::segment::WIDE_GAP;
+use crate::sync::sync_file;
 use crate::transaction_index::AbortedTransaction;
 use crate::validate::{self, ValidateConfig, Validated, ValidationError};
 use crate::verification::{TransactionalWriter, Verification, VerificationGuard};
@@ -312,8 +314,24 @@ impl Log {
         }
     }
 
+    /// Syncs `partition.metadata` before the first records. If a power cut kept only those, a new topic of this name would get them.
+    #[cold]
+    fn sync_topic_id(&mut self) -> Result<(), AppendError> {
+        let (disk, dir) = (self.place.disk(), self.place.dir().to_path_buf());
+        let synced = sync_file(disk, &dir.join(PARTITION_METADATA));
+        let synced = synced.and_then(|()| disk.sync_dir(&dir).map_err(DiskError::new("sync", &dir)));
+        synced.map_err(
+            |error| if error.is_out_of_descriptors() { self.refused(error) } else { self.broken(error).into() },
+        )?;
+        self.is_topic_id_unsynced = false;
+        Ok(())
+    }
+
     /// Write all batches with one call. The `.txnindex` entries of transactions that they abort are written first, so that a crash cannot lose one.
     fn write(&mut self, records: &[u8], now: Timestamp) -> Result<(), AppendError> {
+        if self.is_topic_id_unsynced {
+            self.sync_topic_id()?;
+        }
         let active = Arc::clone(self.active());
         let has_markers = batches(records).flatten().any(|batch| batch.header().attributes.is_control());
         if !has_markers {
