@@ -14,6 +14,8 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
 use kafka_protocol::protocol::StrBytes;
+use milena_metadata::mirror::Parting;
+use milena_protocol::Timestamp;
 use uuid::Uuid;
 
 use super::{Committed, Key, NameId, Offsets};
@@ -56,11 +58,16 @@ fn current_topic_id(at: At<'_>, name: &str) -> Uuid {
     at.image.topics.by_name(name).map_or_else(Uuid::nil, |topic| topic.id)
 }
 
-/// The lowest value that an offset shows. A mirror copies the log start sooner than offsets, so a forced cut-over can leave a copied
+/// The lowest value that an offset shows. A mirror copies the log start sooner than offsets, so a forced cut-over can leave an
 /// offset below the log start. A consumer would then jump to the end.
-fn lowest(at: At<'_>, topic_id: Uuid, partition: i32, offset: &Committed) -> i64 {
-    let parting = offset.value.is_copy.then(|| at.image.mirrors.partition(topic_id, partition).parting);
-    parting.flatten().map_or(i64::MIN, |parting| parting.log_start)
+///
+/// That also holds for a commit from before the cut-over: the group made it when this cluster was the source.
+fn lowest(parting: Option<Parting>, is_copy: bool, committed_at: Timestamp) -> i64 {
+    parting.filter(|parting| is_copy || committed_at <= parting.at_ms).map_or(i64::MIN, |parting| parting.log_start)
+}
+
+fn lowest_of(at: At<'_>, topic_id: Uuid, partition: i32, offset: &Committed) -> i64 {
+    lowest(at.image.mirrors.partition(topic_id, partition).parting, offset.value.is_copy, offset.value.commit_timestamp)
 }
 
 /// The offsets as one request sees them.
@@ -87,7 +94,7 @@ impl Visible<'_> {
         let rows = topic.partition_indexes.iter().map(|&partition| {
             let key = names.map(|(group, topic)| Key { group, topic, partition });
             let offset = key.and_then(|key| self.get(&key)).filter(|offset| offset.is_for(topic_id));
-            self.row(key, partition, offset.map(|it| (it, lowest(at, topic_id, partition, it))))
+            self.row(key, partition, offset.map(|it| (it, lowest_of(at, topic_id, partition, it))))
         });
         OffsetFetchResponseTopics::default()
             .with_name(topic.name.clone())
@@ -113,7 +120,7 @@ impl Visible<'_> {
                 topic.partitions.push(self.row(
                     Some(*key),
                     key.partition,
-                    Some((offset, lowest(at, topic_id, key.partition, offset))),
+                    Some((offset, lowest_of(at, topic_id, key.partition, offset))),
                 ));
             }
         }
@@ -143,4 +150,13 @@ impl Visible<'_> {
             None => row,
         }
     }
+}
+
+#[test]
+fn only_a_commit_after_the_cut_over_may_lie_below_its_log_start() {
+    let parting =
+        Parting { shared_end: 12, copied_end: 12, log_start: 11, at_ms: 100, is_forced: true, last_crc: None };
+    let found = [(true, 200), (false, 50), (false, 200)].map(|(is_copy, at)| lowest(Some(parting), is_copy, at));
+    assert_eq!(found, [11, 11, i64::MIN]);
+    assert_eq!(lowest(None, true, 50), i64::MIN);
 }
