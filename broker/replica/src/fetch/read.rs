@@ -238,6 +238,10 @@ impl Read<'_> {
     fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<Row> {
         let (mut room, mut rows) = (self.room(), Vec::new());
         slots.waiter.set_count(self.enough_bytes());
+        // As in Kafka, a negative limit fails only the first partition, even if that one is quiet.
+        if self.max_bytes < 0 {
+            slots.plan_all_again();
+        }
         let due = slots.take_due(self.host.metadata_offset(), room.now);
         if due.is_empty() {
             return rows;

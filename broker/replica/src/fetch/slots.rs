@@ -309,6 +309,11 @@ impl Slots {
         due
     }
 
+    /// Makes all slots due at the next [`Slots::take_due`].
+    pub(super) fn plan_all_again(&mut self) {
+        self.planned_at = None;
+    }
+
     pub(super) fn wanted(&self, index: usize) -> &Wanted {
         &self.all[index].wanted
     }
