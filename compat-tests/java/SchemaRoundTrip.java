@@ -90,8 +90,11 @@ public class SchemaRoundTrip {
 
         Map<String, String> sent = indexes(parse(sample.get("text").asText()).getTypes(), "");
         requireEqual(sent, indexes(fetched.getTypes(), ""));
-        // The payload is field 1 with the string "here".
-        sent.forEach((field, path) -> System.out.printf("00%08x%02x%s0a0468657265 %s%n", sample.get("id").asInt(), path.length(), path, field));
+        sent.forEach((field, path) -> {
+            // The payload is that field with the string "here". Its name ends with its number, and its tag takes two bytes.
+            int tag = Integer.parseInt(field.substring("of_m".length())) << 3 | 2;
+            System.out.printf("00%08x%02x%s%02x%02x0468657265 %s%n", sample.get("id").asInt(), path.length(), path, tag & 0x7f | 0x80, tag >> 7, field);
+        });
     }
 
     static ProtoFileElement parse(String text) {

@@ -36,7 +36,7 @@ def ours() -> Iterator[Sample]:
 
 
 class Protobuf:
-    """Mixes fields, maps, groups, oneofs and nested messages. Field 1 of each message has a name of its own."""
+    """Mixes fields, maps, groups, oneofs and messages. Each message has a field `of_…` with a name and a number of its own."""
 
     def __init__(self, dice: random.Random, syntax: str) -> None:
         self.dice, self.syntax, self.count = dice, syntax, 1
@@ -55,7 +55,8 @@ class Protobuf:
     def member(self, label: str) -> str:
         number, kind = self.number(), self.dice.choice(self.types)
         if self.syntax == "proto2" and self.dice.random() < 0.2:
-            return f"{label}group G{number} = {number} {{ optional {kind} f{self.number()} = 2; }}"
+            inner = self.number()
+            return f"{label}group G{number} = {number} {{ optional {kind} f{inner} = {inner}; }}"
         is_message = kind.startswith(".")
         choices = [f"features.message_encoding = {way}" for way in ["DELIMITED", "LENGTH_PREFIXED"] if is_message]
         if label == "repeated ":
@@ -63,8 +64,8 @@ class Protobuf:
         return f"{label}{kind} f{number} = {number}{self.options(choices)};"
 
     def message(self, scope: str, depth: int) -> str:
-        name = f"M{self.number()}"
-        parts = [f"{self.label}string of_{name.lower()} = 1;"]
+        own = self.number()
+        name, parts = f"M{own}", [f"{self.label}string of_m{own} = {own};"]
         for _ in range(self.dice.randrange(7)):
             number, choice = self.number(), self.dice.randrange(7)
             if choice < 2:

@@ -108,7 +108,7 @@ impl Schema {
 
     pub(crate) fn message_indexes(&self) -> [Vec<usize>; 2] {
         let file = &self.0.file;
-        [file.positions(false), file.positions(!file.has_uncounted_maps)]
+        [file.positions(false), file.positions(!file.has_two_counts)]
     }
 
     pub(crate) fn cost(&self) -> usize {

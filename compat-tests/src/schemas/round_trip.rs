@@ -3,7 +3,7 @@
 //!
 //! `schema_round_trip.py` registers our schemas and generated ones, checks them, and lists them in a file. `SchemaRoundTrip.java`
 //! then checks that list. Both fail at the first difference. They print Protobuf records, each as `HEX FIELD`, with the message
-//! indexes that their serializers would write. Only the message of the record has that field.
+//! indexes that their serializers would write. Only the message of the record has that field, and no other has its number.
 
 use std::process::Command;
 

@@ -17,7 +17,8 @@ kinds! {
         title: "The topic of the schema registry has lost its first records",
         consequence: "The registry gives out no new ids, because records may use the lost ones. A broker that has run \
             since before the loss serves the lost schemas until it restarts.",
-        cure: "Save GET /schemas?deleted=true of such a broker. Import the lost schemas, and send POST /ids/skip.",
+        cure: "Copy the registry of such a broker with milena schemas --copy-from before it restarts, and copy it \
+            back afterwards. Then send POST /ids/skip.",
     }
     REGISTRY_CONFLICTS "registry-conflicts" Error {
         title: "The topic of the schema registry gives one id to several schemas",

@@ -94,7 +94,8 @@ impl<'a> Call<'a> {
                 return self.write(self.with_room(self.put_setting(*kind, scope, body)));
             }
             Route::SkipIds(given) => {
-                let (highest, records) = self.image.skip_lost_ids(*given, self.now_ms);
+                let (highest, records) =
+                    self.image.skip_lost_ids(*given, self.now_ms).map_err(Response::unprocessable)?;
                 return self.write(Ok((object([("highestId", number(highest))]), records)));
             }
             Route::DeleteSetting(kind, scope) => return self.write(self.delete_setting(*kind, scope)),

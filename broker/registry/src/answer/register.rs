@@ -181,18 +181,22 @@ impl<'a> Call<'a> {
 
         let is_free =
             |id: &i32| self.image.named(context, *id).is_none() && self.image.reserved(context, *id).is_none();
-        let id = highest.checked_add(1).or_else(|| (1..i32::MAX).rev().find(is_free));
+        let id = highest.checked_add(1).or_else(|| match self.image.highest_skipped() {
+            // The lost ids may be among those that were counted downwards.
+            Some(skipped) => (skipped..i32::MAX).skip(1).find(is_free),
+            None => (1..i32::MAX).rev().find(is_free),
+        });
         Ok((id.ok_or_else(|| Response::not_permitted("All ids are taken"))?, records))
     }
 }
 
 /// The schema with the text that this registry prints.
 fn printed(sought: &Sought<'_>) -> Result<Definition, Response> {
-    let text = sought.schema()?.text(sought.normalize);
+    let text = sought.schema().map(|_| sought.printed.clone().unwrap_or_default())?;
     if text.len() > TEXT_BYTES_MAX {
         return Err(Response::invalid_schema(format!(
             "as the registry prints it, it has more than {TEXT_BYTES_MAX} bytes"
         )));
     }
-    Ok(Definition { text: text.into(), ..sought.definition.clone() })
+    Ok(Definition { text, ..sought.definition.clone() })
 }

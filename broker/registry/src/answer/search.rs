@@ -3,6 +3,7 @@
 //! Another registry may have printed the stored text, so both are parsed and printed here before they are compared.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use milena_schema::{Format, Json, Origin, Schema};
 
@@ -26,6 +27,8 @@ pub(super) struct Sought<'a> {
     pub(super) definition: Definition,
     /// The result of parsing. A text that cannot be parsed still matches an identical stored text.
     pub(super) parsed: Result<(Parsed, Prints), Response>,
+    /// The text that a registration would store.
+    pub(super) printed: Option<Arc<str>>,
     pub(super) normalize: bool,
 }
 
@@ -33,12 +36,24 @@ pub(super) struct Sought<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Likeness {
     Text,
+    /// The version has the text that a registration would store.
+    Stored,
     Printed,
     /// The texts differ only in that the stored one has sorted keys, as Karapace writes them.
     Sorted,
     Normalized,
     /// A client's print of a Protobuf schema: its message indexes may differ, or it lacks the options that no descriptor has.
     Reprinted,
+}
+
+/// How closely the message indexes of two Protobuf texts must agree.
+#[derive(Clone, Copy)]
+enum Indexes {
+    /// They agree with and without the entries of maps.
+    Equal,
+    /// The stored text stands for the indexes that the client writes.
+    Fitting,
+    Any,
 }
 
 impl Sought<'_> {
@@ -67,7 +82,8 @@ impl<'a> Call<'a> {
         let parsed = self.image.parse(subject, &definition, Origin::Stored).map_err(Response::invalid_schema);
         let parsed = parsed.map(|schema| (Prints::of(&schema), schema)).map(|(prints, schema)| (schema, prints));
         let normalize = self.request.has("normalize") || self.normalizes(subject);
-        Ok(Sought { subject, definition, parsed, normalize })
+        let printed = parsed.as_ref().ok().map(|(schema, _)| schema.text(normalize).into());
+        Ok(Sought { subject, definition, parsed, printed, normalize })
     }
 
     /// Parses a schema as a new version. Confluent's registry checks Avro's defaults only when it normalises, and producers rely on that.
@@ -132,9 +148,19 @@ impl<'a> Call<'a> {
             .filter(|version| fits(&version.definition.contract) && self.image.owns_id(version))
             .copied()
             .collect();
-        let degrees = [Likeness::Text, Likeness::Printed, Likeness::Sorted, Likeness::Normalized, Likeness::Reprinted];
-        let mut degrees = degrees.into_iter().filter(|degree| *degree <= least);
-        degrees.find_map(|degree| fitting.iter().find(|version| self.is_alike(sought, version, degree)).copied())
+        let spellings = [Likeness::Printed, Likeness::Sorted, Likeness::Normalized];
+        let steps = [(Likeness::Text, Indexes::Any), (Likeness::Stored, Indexes::Any)]
+            .into_iter()
+            .chain(
+                [Indexes::Equal, Indexes::Fitting]
+                    .into_iter()
+                    .flat_map(|indexes| spellings.map(|degree| (degree, indexes))),
+            )
+            .chain([(Likeness::Reprinted, Indexes::Any)]);
+        let mut steps = steps.filter(|(degree, _)| *degree <= least);
+        steps.find_map(|(degree, indexes)| {
+            fitting.iter().find(|version| self.is_alike(sought, version, degree, indexes)).copied()
+        })
     }
 
     /// Finds a version in the same context whose id the new version can share. `new` is the definition to store otherwise.
@@ -175,18 +201,26 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn is_alike(&self, sought: &Sought<'_>, version: &Version, degree: Likeness) -> bool {
-        let any = || Some((sought.parsed.as_ref().ok()?.1, self.image.prints(version)?));
-        let prints = || any().filter(|(new, stored)| stored.indexes.contains(&new.indexes[0]));
+    fn is_alike(&self, sought: &Sought<'_>, version: &Version, degree: Likeness, indexes: Indexes) -> bool {
+        let prints = || {
+            let (new, stored) = (sought.parsed.as_ref().ok()?.1, self.image.prints(version)?);
+            let agree = match indexes {
+                Indexes::Equal => new.indexes == stored.indexes,
+                Indexes::Fitting => new.indexes[0] == stored.indexes[1],
+                Indexes::Any => true,
+            };
+            agree.then_some((new, stored))
+        };
         match degree {
             Likeness::Text => version.definition.text == sought.definition.text,
+            Likeness::Stored => sought.printed.as_deref() == Some(&*version.definition.text),
             Likeness::Printed => prints().is_some_and(|(new, stored)| new.plain == stored.plain),
             Likeness::Sorted => {
                 sought.definition.format() != Some(Format::Protobuf)
                     && prints().is_some_and(|(new, stored)| new.normalized == stored.plain)
             }
             Likeness::Normalized => prints().is_some_and(|(new, stored)| new.normalized == stored.normalized),
-            Likeness::Reprinted => any().is_some_and(|(new, stored)| {
+            Likeness::Reprinted => prints().is_some_and(|(new, stored)| {
                 new.normalized == stored.normalized
                     || sought.definition.is_serialized() && new.serialized == stored.serialized
             }),

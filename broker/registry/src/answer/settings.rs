@@ -128,7 +128,7 @@ impl<'a> Call<'a> {
     fn shown_setting(&self, kind: Kind, scope: &str, inherits: bool) -> Json {
         let own = self.image.setting(kind, scope);
         if kind == Kind::Mode {
-            let own = own.and_then(|own| own.get("mode")).filter(|_| !inherits);
+            let own = own.filter(|own| !inherits && own.get(FOLLOWS).is_none()).and_then(|own| own.get("mode"));
             return object([("mode", own.cloned().unwrap_or_else(|| self.mode(scope).into()))]);
         }
         let mut shown = object([(LEVEL, self.level(scope).name().into())]);

@@ -12,6 +12,8 @@ use crate::subject::Place;
 
 /// How many ids are left unused, if ids may have been given out that the log lacks.
 pub(crate) const SKIPPED_IDS: i32 = 100_000;
+/// Leaves room for new ids.
+const SKIPPED_ID_MAX: i32 = 2_000_000_000;
 /// Maximum number of reservations that one write adds to its own records.
 const RESERVATIONS_MAX: usize = 500;
 
@@ -129,17 +131,24 @@ impl Image {
     }
 
     /// The highest id that may be lost, and the records that make new ids begin above it. `given` is the operator's own figure.
-    pub(crate) fn skip_lost_ids(&self, given: Option<i32>, now_ms: i64) -> (i32, Vec<Record>) {
+    pub(crate) fn skip_lost_ids(&self, given: Option<i32>, now_ms: i64) -> Result<(i32, Vec<Record>), String> {
         let known = self.contexts().into_iter().map(|context| self.highest_id(context)).max().unwrap_or(0);
         if self.lost_ids().is_none() && given.is_none() {
-            return (known, Vec::new());
+            return Ok((known, Vec::new()));
         }
         // Each lost record had at most one id.
         let lost = i32::try_from(self.log_start).unwrap_or(i32::MAX).saturating_add(SKIPPED_IDS);
-        let highest = given.unwrap_or(known.saturating_add(lost)).max(self.skip.map_or(0, |skip| skip.highest_id));
+        let highest = given.unwrap_or(known.saturating_add(lost));
+        if !(0..=SKIPPED_ID_MAX).contains(&highest) {
+            return Err(format!("Send a highestId from 0 to {SKIPPED_ID_MAX}, above which many ids were never used."));
+        }
         let value =
             object([("logStartOffset", self.log_start.into()), ("highestId", number(highest)), ("ts", now_ms.into())]);
-        (highest, self.records(&Key::LostIds, Some(&value)))
+        Ok((highest, self.records(&Key::LostIds, Some(&value))))
+    }
+
+    pub(crate) fn highest_skipped(&self) -> Option<i32> {
+        self.skip.map(|skip| skip.highest_id)
     }
 
     /// The highest id that the context has ever had, or 0.
@@ -147,7 +156,7 @@ impl Image {
         let id = |id| (context.to_owned(), id);
         let used = self.uses.range((id(0), 0)..=(id(i32::MAX), u64::MAX)).next_back().map(|((id, _), _)| id.1);
         let reserved = self.reserved.range(id(0)..=id(i32::MAX)).next_back().map(|(id, _)| id.1);
-        used.max(reserved).max(self.skip.map(|skip| skip.highest_id)).unwrap_or(0)
+        used.max(reserved).max(self.highest_skipped()).unwrap_or(0)
     }
 
     pub(crate) fn reserved(&self, context: &str, id: i32) -> Option<Reservation> {

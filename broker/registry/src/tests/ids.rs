@@ -206,3 +206,16 @@ fn the_ids_that_the_log_loses_at_its_end_stay_reserved_for_their_schemas() {
     registry.check("POST /subjects/float/versions", &text("double", r#","id":3"#), "42205");
     registry.register("float", &text("float", r#","id":3"#), 3);
 }
+
+#[test]
+fn lost_ids_that_were_counted_downwards_need_the_operators_own_figure() {
+    let mut registry = Registry::default();
+    registry.adopt("top", 1, i32::MAX, "\"int\"", "");
+    registry.image.set_log_start(2);
+    for given in ["", r#"{"highestId":2147483647}"#] {
+        registry.check("POST /ids/skip", given, "422");
+    }
+    registry.check_field("POST /ids/skip", r#"{"highestId":500}"#, "highestId", "500");
+    registry.register("a", &body("\"long\"", ""), 501);
+    registry.register("b", &body("\"float\"", ""), 502);
+}

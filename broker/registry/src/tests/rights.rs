@@ -79,6 +79,7 @@ fn the_owner_of_a_topic_takes_no_ids_from_others_and_opens_no_closed_registry() 
         registry.own_topic = None;
         registry.check("PUT /mode?force=true", mode, mode);
         registry.own_topic = Some("orders");
+        registry.check("GET /mode/orders-key", "", mode);
         registry.check("PUT /mode/orders-key", READWRITE, "40301");
         registry.check("POST /subjects/orders-key/versions", &order("long", id), refusal);
     }

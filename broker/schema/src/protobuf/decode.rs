@@ -35,24 +35,28 @@ fn indexed(unit: &Unit, mut payload: &[u8]) -> Result<Json, Error> {
         indexes.iter().try_fold(unit.message(0), step).filter(|of| !of.message.is_map_entry)
     };
     // A serializer that has only the text does not count the entries of `map<K, V>`, and generated code does.
-    let mut readings = [select(&|_| true), select(&|inner| !inner.is_shorthand)];
-    if unit.file.has_uncounted_maps {
-        readings.reverse();
-    }
-    let mut readings = readings.into_iter().flatten();
-    let likely = readings.next().or_else(|| select(&|inner| !inner.is_map_entry));
-    let likely = likely.ok_or_else(|| Error(format!("the schema has no message with the indexes {indexes:?}")))?;
+    let (counted, uncounted) = (select(&|_| true), select(&|inner| !inner.is_shorthand));
+    let first = counted.or(uncounted).or_else(|| select(&|inner| !inner.is_map_entry));
+    let first = first.ok_or_else(|| Error(format!("the schema has no message with the indexes {indexes:?}")))?;
 
     let read =
         |of| message(&Context { units: unit.units().collect(), budget: &Budget::new() }, of, &[Raw::Bytes(payload)], 0);
-    let fits = |json: &Json| {
-        let mut names = json.as_object().unwrap_or_default().iter().map(|(name, _)| name);
-        !names.any(|name| name.starts_with(|first: char| first.is_ascii_digit()))
-    };
-    let decoded = read(likely);
-    let other =
-        readings.find(|other| !std::ptr::eq(other.message, likely.message) && !decoded.as_ref().is_ok_and(fits));
-    other.and_then(|other| read(other).ok()).filter(fits).map_or(decoded, Ok)
+    let decoded = read(first);
+    let Some(second) = uncounted.filter(|second| !std::ptr::eq(second.message, first.message)) else { return decoded };
+    match (decoded.as_ref().ok().filter(|json| fits(json)), read(second).ok().filter(fits)) {
+        (None, Some(other)) => Ok(other),
+        (Some(one), Some(other)) if unit.file.has_two_counts && *one != other => Err(Error(format!(
+            "the record is {} if its writer has counted the entries of maps, and otherwise {}",
+            first.message.full_name, second.message.full_name
+        ))),
+        _ => decoded,
+    }
+}
+
+/// Whether a decoded message has no unknown field.
+fn fits(json: &Json) -> bool {
+    let mut names = json.as_object().unwrap_or_default().iter().map(|(name, _)| name);
+    !names.any(|name| name.starts_with(|first: char| first.is_ascii_digit()))
 }
 
 /// Decodes without a schema, if the payload is a message with at least one field.

@@ -28,7 +28,8 @@ pub(super) fn encode(unit: &Unit, value: &Json, name: Option<&str>) -> Result<Ve
     while scope != index {
         let nested = &messages[scope].nested;
         let position = nested.partition_point(|nested| *nested <= index) - 1;
-        let is_counted = |earlier: &&usize| !(unit.file.has_uncounted_maps && messages[**earlier].is_shorthand);
+        // Java's consumers do not count `map<K, V>`.
+        let is_counted = |earlier: &&usize| !(unit.file.has_two_counts && messages[**earlier].is_shorthand);
         positions.push(nested[..position].iter().filter(is_counted).count());
         scope = nested[position];
     }

@@ -4,7 +4,7 @@ use super::binary::Kind;
 use super::lexer::Lexer;
 use super::tree::{
     Enum, EnumValue, Field, File, Import, ImportKind, Label, Literal, Message, Method, NESTING_MAX, NUMBER_MAX, Oneof,
-    Options, Range, Reserved, Service, Syntax, TypeName, UNCOUNTED_MAPS, Visibility, entry_name,
+    Options, Range, Reserved, Service, Syntax, TWO_COUNTS, TypeName, Visibility, entry_name,
 };
 use crate::Error;
 
@@ -12,8 +12,8 @@ pub(super) const UNKNOWN_EDITION: &str = "the edition must be \"2023\" or \"2024
 pub(super) const GROUP_OUTSIDE_PROTO2: &str = "only proto2 has groups: use a nested message";
 
 pub(super) fn parse(text: &str) -> Result<File, Error> {
-    let has_uncounted_maps = text.starts_with(UNCOUNTED_MAPS);
-    let file = File { has_uncounted_maps, messages: vec![Message::default()], ..File::default() };
+    let has_two_counts = text.starts_with(TWO_COUNTS);
+    let file = File { has_two_counts, messages: vec![Message::default()], ..File::default() };
     let mut parser = Parser { lexer: Lexer::new(text), file };
     parser.syntax()?;
     while !parser.lexer.is_at_end() {

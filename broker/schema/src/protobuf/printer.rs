@@ -10,8 +10,8 @@ use std::fmt::{self, Write as _};
 use super::lexer::{escape, is_identifier};
 use super::options;
 use super::tree::{
-    Enum, Field, File, ImportKind, Label, Literal, NUMBER_MAX, Options, Range, Reserved, Service, TypeName,
-    UNCOUNTED_MAPS, Visibility,
+    Enum, Field, File, ImportKind, Label, Literal, NUMBER_MAX, Options, Range, Reserved, Service, TWO_COUNTS, TypeName,
+    Visibility,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Printer<'_> {
     fn file(&mut self) {
         let file = self.file;
         if self.purpose == Purpose::Storing && file.positions(true) != file.positions(false) {
-            self.line(UNCOUNTED_MAPS);
+            self.line(TWO_COUNTS);
         }
         self.line(&match file.syntax.edition() {
             Some((name, _)) => format!("edition = \"{name}\";"),

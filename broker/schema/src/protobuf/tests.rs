@@ -82,7 +82,7 @@ fn the_descriptors_of_real_clients_are_the_same_schema_as_the_text() {
 fn the_text_has_one_spelling_and_normalisation_sorts_it() {
     let written = "package p; message A { oneof o { .p.A.B b = 1; } map<string, p.A> m = 3; message B {} // c
         int32 n = 0x2 [(x).y = 1, (confluent.field_meta).doc = 'd', deprecated = true]; }";
-    let printed = r#"// The message indexes of records do not count maps.
+    let printed = r#"// Writers may or may not count maps in the message indexes of their records.
 syntax = "proto3";
 package p;
 

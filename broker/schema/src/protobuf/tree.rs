@@ -9,9 +9,9 @@ pub(super) const NAME_BYTES_MAX: usize = 512;
 /// The highest number of a field.
 pub(super) const NUMBER_MAX: i32 = (1 << 29) - 1;
 
-/// Marks a stored text whose records count only the messages that it spells out, as Java's serializers do.
-/// A text without it may stand for a descriptor, whose records also count the entry messages of maps.
-pub(super) const UNCOUNTED_MAPS: &str = "// The message indexes of records do not count maps.";
+/// Marks a stored text in which a `map<K, V>` comes before a nested message. Generated code counts the map's entry, and a
+/// serializer that has only the text does not. Earlier releases wrote no such mark, and their readers counted the entry.
+pub(super) const TWO_COUNTS: &str = "// Writers may or may not count maps in the message indexes of their records.";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Syntax {
@@ -35,8 +35,8 @@ impl Syntax {
 #[derive(Debug, Clone, Default)]
 pub(super) struct File {
     pub syntax: Syntax,
-    /// Whether the text has the comment [`UNCOUNTED_MAPS`].
-    pub has_uncounted_maps: bool,
+    /// Whether the text has the comment [`TWO_COUNTS`].
+    pub has_two_counts: bool,
     pub imports: Vec<Import>,
     /// All messages, each after its parent. The first stands for the file itself: its name is the package, and it has no fields.
     pub messages: Vec<Message>,

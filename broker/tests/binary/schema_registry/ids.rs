@@ -1,36 +1,44 @@
 //! Ids and GUIDs keep their meaning, also if the topic loses records.
 
-use std::fs;
-
-use milena_test_nodes::until;
+use milena_test_nodes::{run, until};
 use serde_json::json;
 
 use super::{Http, SCHEMAS, append_versions, nodes, until_the_doctor_finds};
 use crate::client::Client;
+use crate::support::milena;
+
+fn copy(from: &Http, to: &Http) {
+    let ran = run(milena().args(
+        format!("schemas --url http://127.0.0.1:{} --copy-from http://127.0.0.1:{}", to.port, from.port).split(' '),
+    ));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+}
 
 #[test]
 fn a_topic_that_has_lost_its_start_gives_no_new_id_until_the_lost_ones_are_skipped() {
-    let mut nodes = nodes(1);
+    let (mut scratch, mut nodes) = (nodes(1), nodes(1));
+    nodes.set(1, "log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100");
     nodes.start_all();
     Client::connect(nodes.address(1)).create_topic(SCHEMAS, 1, &[]);
-    append_versions(&nodes, &[("lost", 9, "\"int\""), ("kept", 1, "\"long\"")]);
-    let file = nodes.dir().join("delete.json");
-    fs::write(
-        &file,
-        json!({"version": 1, "partitions": [{"topic": SCHEMAS, "partition": 0, "offset": 1}]}).to_string(),
-    )
-    .unwrap();
-    nodes.run(&format!("delete-records --offset-json-file {}", file.display()));
-    nodes.run("configs --alter --topic _schemas --add-config cleanup.policy=compact");
-    let http = Http::of(&mut nodes, 1);
+    append_versions(&nodes, &[("lost", 9, "\"int\""), (":.team:lost", 1, "\"long\"")]);
+    let (http, spare) = (Http::of(&mut nodes, 1), Http::of(&mut scratch, 1));
     nodes.restart(1);
-
-    assert_eq!(http.status("GET /schemas/ids/1"), 200);
-    http.is_read_only("POST /ids/skip");
+    scratch.start_all();
+    assert_eq!(http.status("GET /schemas/ids/9"), 200);
+    nodes.run("configs --alter --topic _schemas --add-config retention.ms=1");
     until_the_doctor_finds(&nodes, "registry-lost-ids");
     assert!(nodes.log(1).contains("gives out no new ids"));
+
+    // The steps of the manual.
+    copy(&http, &spare);
+    nodes.run("configs --alter --topic _schemas --add-config cleanup.policy=compact");
+    nodes.restart(1);
+    assert_eq!(http.status("GET /schemas/ids/9"), 404);
+    http.is_read_only("POST /ids/skip");
+    copy(&spare, &http);
     assert_eq!(http.status("POST /ids/skip"), 200);
     nodes.restart(1);
+    assert_eq!(http.status("GET /schemas/ids/9"), 200);
     assert!(http.id("new") > 100_000);
 }
 
@@ -72,11 +80,7 @@ fn two_schemas_get_two_guids_and_a_copy_keeps_both() {
     });
     // The copy alone would compute the first GUID for the second schema.
     assert_eq!([old.status("DELETE /subjects/AVRO"), old.status("DELETE /subjects/AVRO?permanent=true")], [200; 2]);
-    let urls = format!("--url http://127.0.0.1:{} --copy-from http://127.0.0.1:{}", new.port, old.port);
-    assert_eq!(
-        milena_test_nodes::run(crate::support::milena().args(format!("schemas {urls}").split(' '))).code,
-        Some(0)
-    );
+    copy(&old, &new);
 
     for http in [&old, &new] {
         let found =

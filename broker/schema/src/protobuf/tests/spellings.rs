@@ -26,7 +26,12 @@ fn a_stored_text_keeps_the_message_indexes_of_the_client_that_sent_it() {
 
     let shorthand = format!("syntax = 'proto3'; message Event {{ map<string, string> tags = 1; {MESSAGES} }}");
     let new = stored(&parse(&shorthand, &[]).unwrap().text(false));
-    assert_eq!(decoded(&new, second), r#"{"back":7}"#);
+    refused(
+        new.decode(second),
+        "is Event.Paid if its writer has counted the entries of maps, and otherwise Event.Refunded",
+    );
+    assert_eq!(decoded(&new, b"\x04\0\0\x08\x07"), r#"{"cents":7}"#);
+    assert_eq!(decoded(&new, b"\x04\0\x04\x08\x07"), r#"{"back":7}"#);
     assert_eq!(new.encode(&Json::parse(r#"{"back":7}"#).unwrap(), Some("Event.Refunded")).unwrap(), second);
     // Earlier releases have stored a descriptor in this form.
     assert_eq!(decoded(&stored(&shorthand), second), r#"{"cents":7}"#);
