@@ -51,6 +51,8 @@ jobs:
     timeout-minutes: 30
     permissions:
       contents: write
+      # The signature names this workflow, so the repository needs no key.
+      id-token: write
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
@@ -58,7 +60,10 @@ jobs:
         with:
           name: release
       - run: sha256sum --check --strict SHA256SUMS
-      - name: Push the image
+      - uses: sigstore/cosign-installer@v3
+      - name: Sign the checksums
+        run: cosign sign-blob --yes --bundle SHA256SUMS.bundle SHA256SUMS
+      - name: Push the image and the chart
         if: vars.IMAGE != ''
         env:
           IMAGE: ${{ vars.IMAGE }}
@@ -68,6 +73,8 @@ jobs:
           skopeo login "${IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
           version=${GITHUB_REF_NAME#v}
           skopeo copy --all "oci-archive:milena-$version-image.oci.tar" "docker://$IMAGE:$version"
+          helm registry login "${IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
+          helm push "milena-$version.tgz" "oci://${IMAGE%/*}/charts"
       - name: Publish the files
         run: >-
           gh release create "$GITHUB_REF_NAME" ./* --repo "$GITHUB_REPOSITORY" --verify-tag

@@ -5,6 +5,7 @@
 pub(crate) mod dockerfile;
 mod image;
 pub(crate) mod licences;
+mod sources;
 
 use std::{
     fs::{self, File},
@@ -118,6 +119,7 @@ pub(crate) fn make(binaries: &[PathBuf; 2]) -> Outcome<PathBuf> {
         package::build(binary, Some(&licences), &artifacts)?;
     }
     image::build(&stripped, &licences, &parts, &artifacts.join(format!("milena-{VERSION}-image.oci.tar")))?;
+    sources::build(&parts, &artifacts.join(format!("milena-{VERSION}-image-sources.tar")))?;
 
     let mut names = fs::read_dir(&artifacts)?.map(|entry| Ok(entry?.file_name())).collect::<Outcome<Vec<_>>>()?;
     names.sort();

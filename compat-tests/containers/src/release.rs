@@ -23,18 +23,25 @@ for codec in none gzip snappy lz4 zstd; do
 done
 kcat -m 60 -b localhost -C -t both -o beginning -e -X check.crcs=true | cmp - sent"#;
 
-/// Compares the image `released` with the one of `docker build`. Only the release has the licences of the crates.
+/// Compares the image `released` with the one of `docker build`. Only the release has labels, and the licences of the crates.
 const SAME_AS_DOCKER_BUILD: &str = r#"
 for image in built released; do
     docker image inspect -f '{{with .Config}}{{.User}} {{.Env}} {{.Entrypoint}} {{.Cmd}} {{.WorkingDir}} {{.ExposedPorts}}
-        {{.Volumes}} {{json .Healthcheck}} {{.StopSignal}} {{.Labels}}{{end}}' $image >$image.txt
+        {{.Volumes}} {{json .Healthcheck}} {{.StopSignal}}{{end}}' $image >$image.txt
     docker export "$(docker create $image)" | tar -tv --numeric-owner | grep -v ' usr/share/doc/milena/' |
         awk '{ $3 = $4 = $5 = ""; print }' | sort >>$image.txt
 done
 diff built.txt released.txt"#;
 
 pub(crate) fn checksums() -> Outcome {
-    let names = ["-image.oci.tar", "-licenses.tar.gz", "-linux-amd64.tar.gz", "-linux-arm64.tar.gz", ".tgz"];
+    let names = [
+        "-image-sources.tar",
+        "-image.oci.tar",
+        "-licenses.tar.gz",
+        "-linux-amd64.tar.gz",
+        "-linux-arm64.tar.gz",
+        ".tgz",
+    ];
     let mut names = names.map(|end| format!("milena-{VERSION}{end}")).to_vec();
     names.extend([AMD64, ARM64].map(|[name, ..]| format!("milena_{VERSION}_{name}.deb")));
     let checked: Vec<String> = names.iter().map(|name| format!("{name}: OK")).collect();
@@ -125,7 +132,18 @@ pub(crate) fn image_in_docker() -> Outcome {
     run("docker run -d --read-only --cap-drop ALL --health-interval 0.5s -p 9092:9092 released")?;
     engine::all_healthy()?;
     round_trip("localhost:9092")?;
+    expect(
+        "docker image inspect -f '{{index .Config.Labels \"org.opencontainers.image.version\"}}' released",
+        VERSION,
+    )?;
     run(SAME_AS_DOCKER_BUILD).map(drop)
+}
+
+/// `dpkg-source` checks the checksums of what it unpacks.
+pub(crate) fn image_sources() -> Outcome {
+    run(&format!("tar -xf \"$RELEASE\"/milena-{VERSION}-image-sources.tar"))?;
+    run("for name in bash busybox coreutils glibc grep hostname sed; do ls sources/$name\\_*.dsc; done")?;
+    run("dpkg-source -x sources/sed_*.dsc sed-source; grep 'GNU GENERAL PUBLIC LICENSE' sed-source/COPYING").map(drop)
 }
 
 /// `$HOME` is the empty folder of the tests, and `helm template` asks no cluster.

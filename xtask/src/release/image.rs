@@ -1,7 +1,7 @@
 //! The image of a release: an OCI archive with one layer for each architecture. It needs no container engine.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -47,6 +47,21 @@ pub(super) fn build(binaries: &[PathBuf], licences: &Path, parts: &Path, archive
     run(tar.args(["oci-layout", "index.json", "blobs"]).current_dir(&layout.0))
 }
 
+/// The commit and the repository are left out where they are unknown.
+fn labels() -> Value {
+    let revision = output_of(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(workspace()));
+    let source =
+        env::var("GITHUB_SERVER_URL").and_then(|server| Ok(format!("{server}/{}", env::var("GITHUB_REPOSITORY")?)));
+    let labels = [
+        ("title", Some("Milena".to_owned())),
+        ("description", Some("A replacement for an Apache Kafka broker".to_owned())),
+        ("version", Some(VERSION.to_owned())),
+        ("revision", revision),
+        ("source", source.ok()),
+    ];
+    labels.into_iter().filter_map(|(name, value)| Some((format!("org.opencontainers.image.{name}"), value?))).collect()
+}
+
 /// The folder of an OCI image layout. Each method stores a blob and returns its descriptor.
 struct Layout(PathBuf);
 
@@ -55,6 +70,7 @@ impl Layout {
         let platform = json!({ "os": "linux", "architecture": architecture.name() });
         let mut config = platform.clone();
         config["config"] = dockerfile::configuration()?;
+        config["config"]["Labels"] = labels();
         config["rootfs"] = json!({ "type": "layers", "diff_ids": [format!("sha256:{}", sha256(layer)?)] });
         let config = self.add_json("config", &config)?;
 
