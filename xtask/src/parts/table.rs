@@ -30,9 +30,12 @@ pub(crate) const PARTS: &[Part] = &[
         input: TestBuild,
         covers: "protocol broker/server broker/coordinator broker/share broker/net broker/tls broker/sasl broker/config broker/storage \
                  broker/replica controller/metadata compat-tests/src/scenarios compat-tests/src/raw compat-tests/src/cluster \
-                 compat-tests/recorded compat-tests/deviations compat-tests/java compat-tests/javascript compat-tests/python",
+                 compat-tests/src/differential compat-tests/recorded compat-tests/deviations compat-tests/java compat-tests/javascript compat-tests/python",
         minutes: 10,
-        steps: &[Run(&["compat run"]), Run(&["compat run --three-nodes"])],
+        steps: &[
+            Run(&["compat run"]),
+            Run(&["compat run --three-nodes", "compat differential --seed 1798748120 --requests 6000"]),
+        ],
     },
     Part {
         name: "operating",
@@ -70,6 +73,7 @@ pub(crate) const PARTS: &[Part] = &[
                 "compat copiers --reassignments 12",
                 "compat share-failover --rounds 3",
                 "compat streams-failover",
+                "simulate-nodes --one --seed 1798748125",
             ]),
             // Not beside the clusters: their copies of the mounts would keep a disk that has lost its power.
             Run(&[
@@ -108,7 +112,11 @@ pub(crate) const PARTS: &[Part] = &[
         covers: "broker/mirror broker/server/src/mirror broker/replica broker/storage broker/tools broker/client controller/metadata \
                  compat-tests/src/mirroring compat-tests/go compat-tests/java",
         minutes: 30,
-        steps: &[Run(&["compat mirroring --all", "compat mirroring --planted"])],
+        steps: &[Run(&[
+            "compat mirroring --all",
+            "compat mirroring --planted",
+            "simulate-nodes --one --mirror --seed 1798748132",
+        ])],
     },
     Part {
         name: "tiering",
