@@ -120,8 +120,8 @@ def comparable(file: Any, pool: Any) -> Any:
 
 
 def require_equal(served: Any, own: Any, pool: Any) -> None:
-    lines = [str(comparable(file, pool)).splitlines() for file in [own, served]]
-    assert lines[0] == lines[1], "\n".join([f"{own.name}, with seed {SEED}:", *difflib.unified_diff(*lines)])
+    expected, found = (str(comparable(file, pool)).splitlines() for file in [own, served])
+    assert expected == found, "\n".join([f"{own.name}, with seed {SEED}:", *difflib.unified_diff(expected, found)])
 
 
 def filled(message: Any, depth: int) -> Any:

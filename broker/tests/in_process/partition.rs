@@ -246,11 +246,14 @@ fn a_new_leader_shows_unsynced_records_only_after_their_sync() {
     let partition = &fixture.partition;
     let (report, reported) = std::sync::mpsc::channel();
     let meanwhile = Arc::clone(partition);
-    fixture.disk.during_next_sync(move || {
-        elect(&meanwhile, LOCAL, 1, &[LOCAL]);
-        report.send(meanwhile.high_watermark()).unwrap();
+    partition.with_log_blocking(|log| {
+        // The first append syncs the topic id. The sync of the record begins after the lock is released.
+        log.append_as_leader(batch("a"), 0, AppendOrigin::Coordinator, NOW).unwrap();
+        fixture.disk.during_next_sync(move || {
+            elect(&meanwhile, LOCAL, 1, &[LOCAL]);
+            report.send(meanwhile.high_watermark()).unwrap();
+        });
     });
-    partition.with_log_blocking(|log| log.append_as_leader(batch("a"), 0, AppendOrigin::Coordinator, NOW)).unwrap();
 
     assert_eq!(reported.recv_timeout(PATIENCE), Ok(0));
     outcome(partition.until_committed(1, 1)).unwrap();
