@@ -39,7 +39,7 @@ fuzz_target!(
         for magic in [Magic::V0, Magic::V1] {
             if let Ok(converted) = down_convert(&bytes, magic, 0, DECOMPRESSED_BYTES_MAX) {
                 assert!(converted.message_set.len() <= DECOMPRESSED_BYTES_MAX.max(bytes.len()));
-                let count = messages(&converted.message_set).map(|message| message.expect("what was made can be read")).count();
+                let count = messages(&converted.message_set).inspect(|message| assert!(message.is_ok(), "what was made can be read")).count();
                 assert!(count > 0 || converted.message_set.is_empty());
             }
         }
