@@ -109,9 +109,9 @@ pub(crate) struct Version {
 pub(crate) struct Prints {
     pub(crate) plain: Digest,
     pub(crate) normalized: Digest,
-    /// Of the two lists of `Schema::message_indexes`.
+    /// The digests of the two lists of `Schema::message_indexes`.
     pub(crate) indexes: [Digest; 2],
-    /// Of a Protobuf descriptor.
+    /// The digest of the Protobuf descriptor.
     pub(crate) serialized: Option<Digest>,
     /// Whether clients cannot load the text.
     pub(crate) has_flaw: bool,

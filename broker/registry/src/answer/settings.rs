@@ -176,8 +176,8 @@ impl<'a> Call<'a> {
         Ok(changes)
     }
 
-    /// Whether a subject's new mode must yield to its context. An import takes ids of the whole context, and so does a subject
-    /// that stays writable in a closed one. So both need the right on the cluster.
+    /// Whether a subject's new mode must yield to its context. Ids belong to the whole context. So IMPORT needs
+    /// the right on the cluster, and so does READWRITE in a context that is read-only or importing.
     fn follows_context(&self, scope: &str, value: &Json) -> Result<bool, Response> {
         let is_open = self.mode(subject::context(scope)) == READWRITE;
         match value.get("mode").and_then(Json::as_str).filter(|_| !subject::is_context(scope)) {

@@ -58,7 +58,7 @@ fn hex(digest: Digest) -> String {
 }
 
 impl Image {
-    /// The meaning that records keep. It parses nothing.
+    /// The meaning as a reservation stores it. This parses no schema.
     pub(super) fn meaning(&self, subject: &str, definition: &Definition) -> Digest {
         Meanings { image: self, ignores_spelling: false, known: BTreeMap::new() }.of(subject, definition)
     }

@@ -65,8 +65,8 @@ impl Image {
                 Err(Unparsed::NoMemory) => None,
             };
             // Many subjects may share one id, and one comparison serves them all.
-            let first = self.with_guid(version.guid).next().unwrap_or(version);
-            let is_copy = first.place != place && (first.context(), first.id) == (version.context(), version.id);
+            let first = self.named(version.context(), version.id).unwrap_or(version);
+            let is_copy = first.place != place && first.guid == version.guid && first.definition == version.definition;
             let shared = (!is_copy && self.rivals_for(version.guid).is_some()).then_some(version.guid);
             self.checks.shared_guids.extend(shared);
             self.checks.flaws.extend(flaw.map(|flaw| (place, flaw)));

@@ -25,7 +25,7 @@ const OVERHEAD_BYTES: usize = 2048;
 /// Parsed versions. The cache is emptied when it is full.
 pub(super) type Cache = BTreeMap<Place, Arc<Parsed>>;
 
-/// A schema whose memory counts.
+/// A parsed schema that counts against the memory budget.
 #[derive(Debug)]
 pub(crate) struct Parsed {
     schema: Arc<Schema>,
@@ -192,7 +192,7 @@ impl Image {
         let names: usize = references.iter().map(|reference| size_of::<Reference>() + reference.name.len()).sum();
         let weight = OVERHEAD_BYTES + names + format.weight(&definition.text);
 
-        // Parsing and printing make one passing copy.
+        // Parsing and printing each need a temporary copy.
         let room = self.charge(2 * weight)?;
         let schema =
             Schema::parse(format, &definition.text, &references, origin).map_err(|error| Unparsed::Invalid(error.0))?;

@@ -12,7 +12,7 @@ use crate::subject::Place;
 
 /// How many ids are left unused, if ids may have been given out that the log lacks.
 pub(crate) const SKIPPED_IDS: i32 = 100_000;
-/// Leaves room for new ids.
+/// Maximum `highestId` that an operator may give. It leaves room for new ids.
 const SKIPPED_ID_MAX: i32 = 2_000_000_000;
 /// Maximum number of reservations that one write adds to its own records.
 const RESERVATIONS_MAX: usize = 500;
@@ -25,7 +25,7 @@ pub(crate) struct Reservation {
     pub(crate) guid: Option<(Digest, Digest)>,
 }
 
-/// An operator's answer to a log that has lost its start.
+/// Records that an operator has accepted the loss of the first records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Skip {
     /// The offset at which the log began then.

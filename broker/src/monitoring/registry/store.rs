@@ -42,7 +42,7 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// The number of failed reads in a row after which a warning is logged. An election causes fewer.
 const FAILURES_TO_WARN: u32 = 5;
 
-/// An authorized request.
+/// The request of a caller who has logged in.
 pub(super) struct Call<'a> {
     pub(super) request: &'a Request,
     pub(super) caller: &'a Caller,
