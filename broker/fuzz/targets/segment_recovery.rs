@@ -200,7 +200,9 @@ fn check(case: &Case) {
     if verified {
         // Every byte was checked: what is left of each segment is a beginning of it, and nothing in it is bad.
         let mut next = 0;
-        for (path, bytes) in disk.files().iter().filter(|(path, _)| path.extension().is_some_and(|is| is == "log")) {
+        // What a start cuts off lies aside in the log dir, and may be damaged.
+        let is_segment = |name: &str| name.strip_suffix(".log").is_some_and(|stem| stem.strip_suffix(".aside").is_none());
+        for (path, bytes) in disk.files().iter().filter(|(path, _)| is_segment(&path.to_string_lossy())) {
             match before.get(path) {
                 Some(was) => assert!(was.starts_with(bytes), "{} is no beginning of what it was", path.display()),
                 None => assert!(bytes.is_empty(), "{} was made from nothing", path.display()),
