@@ -205,7 +205,11 @@ fn check(case: &Case) {
         for (path, bytes) in disk.files().iter().filter(|(path, _)| is_segment(&path.to_string_lossy())) {
             match before.get(path) {
                 Some(was) => assert!(was.starts_with(bytes), "{} is no beginning of what it was", path.display()),
-                None => assert!(bytes.is_empty(), "{} was made from nothing", path.display()),
+                // A start renames a segment whose offsets lie too far above its name.
+                None => {
+                    let has_them = |was: &Vec<u8>| was.starts_with(bytes);
+                    assert!(bytes.is_empty() || before.values().any(has_them), "{} was made from nothing", path.display());
+                }
             }
             for batch in batches(bytes) {
                 let batch = batch.expect("a whole batch");
