@@ -51,7 +51,7 @@ pub(super) enum Likeness {
 enum Indexes {
     /// They agree with and without the entries of maps.
     Equal,
-    /// The stored text stands for the indexes that the client writes.
+    /// Readers of the stored text take the client's indexes for the same messages as the client does.
     Fitting,
     Any,
 }
@@ -99,7 +99,7 @@ impl<'a> Call<'a> {
             return parse(origin).map_err(Response::invalid_schema);
         }
 
-        // An older registry has accepted such names, and their subjects must be able to evolve.
+        // An older registry may have accepted invalid Avro names. A new version may keep those that its subject has.
         let mut new: BTreeSet<&str> = invalid.into_iter().collect();
         for version in self.newest(sought.subject, true).take(CANDIDATES_MAX) {
             let Ok(old) = self.image.parsed(version) else { continue };

@@ -28,7 +28,7 @@ pub(super) struct Memory {
     parsed: Arc<AtomicUsize>,
 }
 
-/// The memory of one parsed schema. It counts until this is dropped.
+/// The memory of one parsed schema. Dropping the charge returns it to the budget.
 #[derive(Debug)]
 pub(super) struct Charge {
     bytes: usize,

@@ -61,12 +61,12 @@ pub struct Image {
     cache: Mutex<parsed::Cache>,
 }
 
-/// The records of one key that have a value in the log.
+/// The spellings of one key that the log has without a later tombstone.
 #[derive(Debug, Default)]
 struct Spellings {
     /// The bytes of their keys. Old Karapace spells keys differently.
     keys: Vec<Vec<u8>>,
-    /// The memory of the last one.
+    /// The memory of the newest record with this key.
     cost: usize,
 }
 

@@ -75,7 +75,7 @@ impl Image {
         bytes > 0
     }
 
-    /// Returns the notes. Takes time in proportion to the number of versions.
+    /// Counts subjects and ids, and lists the faults that the checks have found. Takes time in proportion to the number of versions.
     pub fn notes(&self) -> Notes {
         let mut subjects: Vec<&str> = self.all().filter(|version| !version.is_deleted).map(Version::subject).collect();
         subjects.dedup();

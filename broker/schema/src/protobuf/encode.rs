@@ -89,7 +89,7 @@ fn message<'a>(context: &Context<'a>, of: Type<'a>, value: &Json, depth: usize) 
     Ok(out)
 }
 
-/// The fields of an `Any` whose content is written out.
+/// Converts JSON with `@type` into the two fields of an `Any`: its URL and its encoded message.
 fn any(context: &Context<'_>, url: &str, value: &Json, depth: usize) -> Result<Vec<(String, Json)>, Error> {
     let unknown = || within(well_known::TYPE_URL, Error("the schema and its imports have no such message".to_owned()));
     let of = context.message_at(url)?.ok_or_else(unknown)?;

@@ -11,7 +11,7 @@ use crate::Json;
 
 pub(super) const VALUE: &str = "google.protobuf.Value";
 pub(super) const ANY: &str = "google.protobuf.Any";
-/// The member that has the URL of an `Any` whose content is written out.
+/// The JSON member that has the type URL of a decoded `Any`.
 pub(super) const TYPE_URL: &str = "@type";
 const TIMESTAMP: &str = "google.protobuf.Timestamp";
 const DURATION: &str = "google.protobuf.Duration";

@@ -134,7 +134,7 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Whether the field stands in a oneof or an `extend`.
+/// Whether a `oneof` or an `extend` block declares the field.
 fn is_in_block(field: &Field) -> bool {
     field.oneof.is_some() || !field.extendee.full.is_empty()
 }
