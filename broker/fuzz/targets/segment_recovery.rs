@@ -201,14 +201,19 @@ fn check(case: &Case) {
         // Every byte was checked: what is left of each segment is a beginning of it, and nothing in it is bad.
         let mut next = 0;
         // What a start cuts off lies aside in the log dir, and may be damaged.
-        let is_segment = |name: &str| name.strip_suffix(".log").is_some_and(|stem| stem.strip_suffix(".aside").is_none());
+        let is_segment =
+            |name: &str| name.strip_suffix(".log").is_some_and(|stem| stem.strip_suffix(".aside").is_none());
         for (path, bytes) in disk.files().iter().filter(|(path, _)| is_segment(&path.to_string_lossy())) {
             match before.get(path) {
                 Some(was) => assert!(was.starts_with(bytes), "{} is no beginning of what it was", path.display()),
                 // A start renames a segment whose offsets lie too far above its name.
                 None => {
                     let has_them = |was: &Vec<u8>| was.starts_with(bytes);
-                    assert!(bytes.is_empty() || before.values().any(has_them), "{} was made from nothing", path.display());
+                    assert!(
+                        bytes.is_empty() || before.values().any(has_them),
+                        "{} was made from nothing",
+                        path.display()
+                    );
                 }
             }
             for batch in batches(bytes) {
