@@ -327,7 +327,7 @@ impl Loader<'_> {
             let is_allowed = if is_flushed { self.open.may_have_holes() } else { self.open.may_have_unflushed_holes() };
             let mut is_hole = (1..WIDE_GAP).contains(&(segment.base_offset() - end)) && !is_allowed;
             if is_hole && let Some(before) = tail.segments.get(index - 1) {
-                is_hole = !overflow::was_renamed(before, &segment)?;
+                is_hole = !self.was_renamed(before, &segment)?;
             }
             // No checkpoint knows this log, so none could say that it was compacted under an earlier policy. After a crash, gaps elsewhere in the log
             // prove nothing: a power cut may have made this hole, and a replica that kept it would claim records that it lacks.

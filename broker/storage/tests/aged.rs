@@ -177,6 +177,22 @@ fn a_damaged_offset_is_not_taken_for_a_misnamed_segment() {
     }
 }
 
+/// The first start took the hole for the work of a rename and cut the batch. The second then refused the log.
+#[test]
+fn a_damaged_offset_does_not_excuse_a_hole() {
+    let with_hole = || {
+        let disk = misnamed(&[], &[]);
+        disk.set_bytes(Path::new("/data/topic-0/00000000000000000005.log"), &stored(&[1 << 40]));
+        disk
+    };
+    let (flushed, unflushed) = (with_hole(), with_hole());
+    for start in ["first", "second"] {
+        assert!(Opener { recovery_point: 4, ..Opener::sim(&flushed) }.try_open().is_err(), "{start} start");
+        assert_eq!(Opener { recovery_point: 0, ..Opener::sim(&unflushed) }.open().log_end_offset(), 0, "{start} start");
+        unflushed.crash(Crash::Process);
+    }
+}
+
 #[test]
 fn the_batches_below_an_offset_end_where_the_gap_before_it_begins() {
     let disk = SimDisk::new(1);

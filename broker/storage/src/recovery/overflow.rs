@@ -46,6 +46,17 @@ impl Loader<'_> {
         Ok(has_renamed)
     }
 
+    /// Whether the gap between two neighbours comes from a rename. Such a gap may be narrow.
+    ///
+    /// Only sound batches count. The others are cut, and the next start must judge the gap as this one does.
+    pub(super) fn was_renamed(&mut self, before: &Segment, segment: &Segment) -> Result<bool, DiskError> {
+        if before.size() > 0 {
+            return Ok(false);
+        }
+        let last_offset = self.scan(segment, |_, _| {})?.next_offset - 1;
+        Ok(last_offset - before.base_offset() > RELATIVE_MAX)
+    }
+
     /// A crash leaves the .log under one of its names, and a `.txnindex` beside it.
     fn rename_segment(&mut self, segment: &Segment, base_offset: Offset) -> Result<(), DiskError> {
         let disk = self.place.disk();
@@ -72,7 +83,7 @@ fn true_base_offset(segment: &Segment, end_max: Offset, confirmed: Offset) -> Re
     let Some(first) = segment.header_at(0)?.filter(|first| first.base_offset > segment.base_offset()) else {
         return Ok(None);
     };
-    if !overflows(segment, segment.base_offset())? {
+    if segment.find(segment.base_offset().saturating_add(RELATIVE_MAX + 1), segment.size())?.is_none() {
         return Ok(None);
     }
 
@@ -85,17 +96,4 @@ fn true_base_offset(segment: &Segment, end_max: Offset, confirmed: Offset) -> Re
     })?;
     let fits = is_ordered && end <= end_max && end - 1 - first.base_offset <= RELATIVE_MAX;
     Ok((fits && (overflowing > 1 || end <= confirmed)).then_some(first.base_offset))
-}
-
-/// Whether the gap between two neighbours comes from a rename. Such a gap may be narrow.
-pub(super) fn was_renamed(before: &Segment, segment: &Segment) -> Result<bool, DiskError> {
-    match overflows(segment, before.base_offset()) {
-        Err(ReadError::Disk(error)) => Err(error),
-        overflows => Ok(before.size() == 0 && overflows.is_ok_and(|overflows| overflows)),
-    }
-}
-
-/// Whether the segment has an offset that does not fit into 31 bits after `base_offset`.
-fn overflows(segment: &Segment, base_offset: Offset) -> Result<bool, ReadError> {
-    Ok(segment.find(base_offset.saturating_add(RELATIVE_MAX + 1), segment.size())?.is_some())
 }
