@@ -58,16 +58,18 @@ fn current_topic_id(at: At<'_>, name: &str) -> Uuid {
     at.image.topics.by_name(name).map_or_else(Uuid::nil, |topic| topic.id)
 }
 
-/// The lowest value that an offset shows. A mirror copies the log start sooner than offsets, so a forced cut-over can leave an
-/// offset below the log start. A consumer would then jump to the end.
+/// The value that a committed offset shows. A mirror copies the log start sooner than offsets, so a forced cut-over can leave an
+/// offset below the log start. A consumer would then jump to the end, so it gets the log start instead.
 ///
 /// That also holds for a commit from before the cut-over: the group made it when this cluster was the source.
-fn lowest(parting: Option<Parting>, is_copy: bool, committed_at: Timestamp) -> i64 {
-    parting.filter(|parting| is_copy || committed_at <= parting.at_ms).map_or(i64::MIN, |parting| parting.log_start)
+/// A negative offset means that the group has none, and stays.
+fn shown(offset: i64, parting: Option<Parting>, is_copy: bool, committed_at: Timestamp) -> i64 {
+    let parting = parting.filter(|parting| offset >= 0 && (is_copy || committed_at <= parting.at_ms));
+    parting.map_or(offset, |parting| offset.max(parting.log_start))
 }
 
-fn lowest_of(at: At<'_>, topic_id: Uuid, partition: i32, offset: &Committed) -> i64 {
-    lowest(at.image.mirrors.partition(topic_id, partition).parting, offset.value.is_copy, offset.value.commit_timestamp)
+fn shown_offset(at: At<'_>, topic_id: Uuid, partition: i32, Committed { value, .. }: &Committed) -> i64 {
+    shown(value.offset, at.image.mirrors.partition(topic_id, partition).parting, value.is_copy, value.commit_timestamp)
 }
 
 /// The offsets as one request sees them.
@@ -94,7 +96,7 @@ impl Visible<'_> {
         let rows = topic.partition_indexes.iter().map(|&partition| {
             let key = names.map(|(group, topic)| Key { group, topic, partition });
             let offset = key.and_then(|key| self.get(&key)).filter(|offset| offset.is_for(topic_id));
-            self.row(key, partition, offset.map(|it| (it, lowest_of(at, topic_id, partition, it))))
+            self.row(key, partition, offset.map(|it| (it, shown_offset(at, topic_id, partition, it))))
         });
         OffsetFetchResponseTopics::default()
             .with_name(topic.name.clone())
@@ -120,7 +122,7 @@ impl Visible<'_> {
                 topic.partitions.push(self.row(
                     Some(*key),
                     key.partition,
-                    Some((offset, lowest_of(at, topic_id, key.partition, offset))),
+                    Some((offset, shown_offset(at, topic_id, key.partition, offset))),
                 ));
             }
         }
@@ -143,8 +145,8 @@ impl Visible<'_> {
             return row.with_error_code(ResponseError::UnstableOffsetCommit.code());
         }
         match offset {
-            Some((Committed { value, .. }, lowest)) => row
-                .with_committed_offset(value.offset.max(lowest))
+            Some((Committed { value, .. }, shown)) => row
+                .with_committed_offset(shown)
                 .with_committed_leader_epoch(value.leader_epoch)
                 .with_metadata(Some(wire(&value.metadata))),
             None => row,
@@ -156,7 +158,8 @@ impl Visible<'_> {
 fn only_a_commit_after_the_cut_over_may_lie_below_its_log_start() {
     let parting =
         Parting { shared_end: 12, copied_end: 12, log_start: 11, at_ms: 100, is_forced: true, last_crc: None };
-    let found = [(true, 200), (false, 50), (false, 200)].map(|(is_copy, at)| lowest(Some(parting), is_copy, at));
-    assert_eq!(found, [11, 11, i64::MIN]);
-    assert_eq!(lowest(None, true, 50), i64::MIN);
+    let found = [(true, 200), (false, 50), (false, 200)].map(|(is_copy, at)| shown(5, Some(parting), is_copy, at));
+    assert_eq!(found, [11, 11, 5]);
+    assert_eq!(shown(5, None, true, 50), 5);
+    assert_eq!([-1, 12].map(|offset| shown(offset, Some(parting), true, 50)), [-1, 12]);
 }
