@@ -1,4 +1,4 @@
-//! The sources of the Debian packages in the image. The GPL obliges whoever publishes the image to offer them.
+//! The sources of the Debian packages in the image. The GPL and the LGPL oblige whoever publishes the image to offer them.
 
 use std::{path::Path, process::Command};
 
@@ -7,6 +7,9 @@ use crate::{
     shell::{Outcome, empty_dir, run},
     tools::Tools,
 };
+
+/// Source packages of which the image has no file under the GPL or the LGPL. All others are downloaded, so a new one cannot be missed.
+const WITHOUT_GPL: &str = "ca-certificates|libselinux|netcat-openbsd|pcre2";
 
 /// Downloads from this machine's sources, with lists of its own. The arguments are pairs of an image's root and the folder
 /// of its packages. An image has a folder in `usr/share/doc` for each package that it uses.
@@ -24,12 +27,12 @@ apt=(apt-get -qq -oDir::State="$PWD" -oDir::Cache="$PWD" -oDir::State::status=/d
     -oDir::Etc::SourceList="$PWD/list" -oDir::Etc::SourceParts=/dev/null -oAcquire::Retries=3)
 "${apt[@]}" update
 cd sources
-"${apt[@]}" source --download-only --only-source $(printf '%s\n' "${wanted[@]}" | sort -u)"#;
+"${apt[@]}" source --download-only --only-source $(printf '%s\n' "${wanted[@]}" | grep -vE "^($WITHOUT_GPL)=" | sort -u)"#;
 
 /// Writes the archive for the images that lie below `parts`.
 pub(super) fn build(parts: &Path, archive: &Path) -> Outcome {
     let (dir, mut bash) = (empty_dir(parts.join("image-sources"))?, Command::new("bash"));
-    bash.args(["-eo", "pipefail", "-c", DOWNLOAD, "sources"]).current_dir(&dir);
+    bash.args(["-eo", "pipefail", "-c", DOWNLOAD, "sources"]).env("WITHOUT_GPL", WITHOUT_GPL).current_dir(&dir);
     for architecture in Architecture::ALL {
         bash.arg(parts.join(format!("image-{}/root", architecture.name())));
         bash.arg(Tools::at_default().debian(architecture).join("archives"));
