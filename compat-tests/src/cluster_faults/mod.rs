@@ -165,7 +165,10 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
         let tables = options.tables.then(|| Tables::start(&nodes, tools, &mut random)).transpose()?;
         live(&mut nodes, &network, clients, tables, (first, options.faults), &mut random, story)
     });
-    keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}"))
+    // Runs of different kinds share their seeds, so each kind needs its own folder.
+    let kinds = [(options.groups, "-groups"), (options.tables, "-tables"), (options.tiered, "-tiered")];
+    let suffix: String = kinds.into_iter().filter_map(|(is_on, name)| is_on.then_some(name)).collect();
+    keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}{suffix}"))
 }
 
 fn live(
