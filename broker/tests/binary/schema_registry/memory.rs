@@ -92,17 +92,18 @@ fn a_schema_of_almost_the_largest_size_is_stored_although_its_record_is_larger()
     let mut nodes = nodes(1);
     let http = Http::of(&mut nodes, 1);
     nodes.start_all();
-    // The record escapes each quote again. An unoptimised build parses one long text quickly, and many short ones slowly.
-    let quoted = |word: &str| {
-        let description = format!("{word}\"").repeat(110_000);
+    // The record escapes each quote again. An unoptimised build parses one long text faster than many short ones.
+    let quoted = |first: usize| {
+        let words: Vec<String> = (first..first + 110_000).map(|number| format!("{number:x}")).collect();
+        let description = words.join("\",");
         json!({"schemaType": "JSON", "schema": json!({"description": description}).to_string()})
     };
-    assert!(quoted("before").to_string().len() > 1 << 20);
-    assert_eq!(register(&http, "large", &quoted("before")).1["id"], 1);
+    assert!(quoted(100_000).to_string().len() > 1 << 20);
+    assert_eq!(register(&http, "large", &quoted(100_000)).1["id"], 1);
     nodes.restart(1);
-    assert_eq!(http.call("GET /schemas/ids/1", "").1["schema"], quoted("before")["schema"]);
+    assert_eq!(http.call("GET /schemas/ids/1", "").1["schema"], quoted(100_000)["schema"]);
 
     nodes.run("configs --alter --topic _schemas --add-config max.message.bytes=10000");
-    let (status, answer) = register(&http, "larger", &quoted("beyond"));
+    let (status, answer) = register(&http, "larger", &quoted(100_001));
     assert!(status == 413 && answer["message"].as_str().unwrap().contains("Raise max.message.bytes"), "{answer}");
 }
