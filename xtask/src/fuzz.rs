@@ -42,7 +42,7 @@ pub(crate) fn run_targets(target: Option<&str>, seconds: u64) -> Outcome<bool> {
     }
     let (count, mut failed) = (chosen.len(), 0);
     for (name, features) in chosen {
-        // With one set of features, all targets share the build of their dependencies.
+        // If all targets run, they get the same features, so that cargo builds their dependencies only once.
         run(&mut build(name, if target.is_none() { TARGETS[0].1 } else { features }))?;
         let corpus = dir("corpus").join(name);
         run(program(name).env("MILENA_FUZZ_SEEDS", &corpus))?;

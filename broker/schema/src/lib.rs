@@ -144,7 +144,7 @@ impl Schema {
 
     /// The indexes by which records name the messages of a Protobuf schema, which [`Schema::compared`] leaves out.
     ///
-    /// A writer that sends this spelling uses the first list. Readers of this text, once it is stored, use the second.
+    /// The first list has the indexes of a producer that registers this text. The second has those of a consumer that fetches it.
     pub fn message_indexes(&self) -> [Vec<usize>; 2] {
         if let Parsed::Protobuf(schema) = &self.0 { schema.message_indexes() } else { Default::default() }
     }

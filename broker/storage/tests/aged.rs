@@ -177,7 +177,7 @@ fn a_damaged_offset_is_not_taken_for_a_misnamed_segment() {
     }
 }
 
-/// The first start took the hole for the work of a rename and cut the batch. The second then refused the log.
+/// A batch with a damaged offset must not make a hole look like the gap before a renamed segment. Both starts must agree.
 #[test]
 fn a_damaged_offset_does_not_excuse_a_hole() {
     let with_hole = || {

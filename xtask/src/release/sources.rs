@@ -8,7 +8,7 @@ use crate::{
     tools::Tools,
 };
 
-/// Source packages of which the image has no file under the GPL or the LGPL. All others are downloaded, so a new one cannot be missed.
+/// The image takes no file under the GPL or the LGPL from these packages. The release includes the sources of all other packages.
 const WITHOUT_GPL: &str = "ca-certificates|libselinux|netcat-openbsd|pcre2";
 
 /// Downloads from this machine's sources, with lists of its own. The arguments are pairs of an image's root and the folder

@@ -51,7 +51,7 @@ pub(super) enum Likeness {
 enum Indexes {
     /// They agree with and without the entries of maps.
     Equal,
-    /// Readers of the stored text take the client's indexes for the same messages as the client does.
+    /// Each message index of the client names the same message in the stored schema.
     Fitting,
     Any,
 }

@@ -28,7 +28,7 @@ pub(super) struct Memory {
     parsed: Arc<AtomicUsize>,
 }
 
-/// The memory of one parsed schema. Dropping the charge returns it to the budget.
+/// The bytes that one parsed schema takes from the memory budget. Dropping the charge gives them back.
 #[derive(Debug)]
 pub(super) struct Charge {
     bytes: usize,

@@ -66,7 +66,7 @@ pub struct Image {
 struct Spellings {
     /// The bytes of their keys. Old Karapace spells keys differently.
     keys: Vec<Vec<u8>>,
-    /// The memory of the newest record with this key.
+    /// How many bytes of the memory budget the newest record with this key takes.
     cost: usize,
 }
 

@@ -48,7 +48,7 @@ impl Loader<'_> {
 
     /// Whether the gap between two neighbours comes from a rename. Such a gap may be narrow.
     ///
-    /// Only sound batches count. The others are cut, and the next start must judge the gap as this one does.
+    /// It ignores damaged batches. Recovery truncates them, and the next start must give the same answer without them.
     pub(super) fn was_renamed(&mut self, before: &Segment, segment: &Segment) -> Result<bool, DiskError> {
         if before.size() > 0 {
             return Ok(false);
