@@ -46,7 +46,8 @@ fn rsyslog(context: &mut Context<'_>) -> Outcome {
     let _daemon = Daemon::start(command.arg("-n").arg("-f").arg(&config).arg("-i").arg(dir.join("rsyslog.pid")))?;
     let mut stream = context.until("rsyslog listens", |_| Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
     for number in 0..MESSAGES {
-        writeln!(stream, "<13>Oct 11 22:14:15 somehost app: message {number}")?;
+        // Without a year, rsyslog may choose a date in the future, and the broker refuses such a record.
+        writeln!(stream, "<13>2024-10-11T22:14:15Z somehost app: message {number}")?;
     }
     stream.flush()?;
     let bootstrap = context.cluster.bootstrap();
