@@ -16,7 +16,7 @@ use crate::{
     gate::{Entry, Gate},
     release::Binaries,
     setup::with_broker,
-    shell::{Outcome, output_of, workspace},
+    shell::{self, Outcome, output_of, workspace},
     side_by_side::job,
     tally::nothing_may_be_skipped,
     tools::{Tool, Tools},
@@ -52,6 +52,9 @@ const GOLDEN_PACKAGES: [&str; 5] = ["protocol", "storage", "coordinator", "adopt
 /// qemu has no `preadv2`, which these tests are about.
 const NOT_EMULATED: &str = "disk::resident::";
 
+/// The library of [`build_mincore`], relative to the workspace.
+const MINCORE: &str = "target/cross/emulated_mincore.so";
+
 pub(crate) fn run_task(binaries: &Binaries) -> Outcome<bool> {
     let mut gate = Gate::default();
     gate.section("build");
@@ -70,10 +73,18 @@ fn tests_build() -> Outcome<Command> {
     Ok(build)
 }
 
+/// Builds the library that corrects qemu's `mincore`.
+fn build_mincore() -> Outcome {
+    let mut gcc = Command::new(Arm64.tool("gcc"));
+    gcc.args(["-specs=builtin.specs", "-Wall", "-Wextra", "-Werror", "-O2", "-shared", "-fPIC", "-o"]);
+    shell::run(gcc.args([MINCORE, "compat-tests/c/emulated_mincore.c"]).current_dir(workspace()))
+}
+
 /// Runs all tests on each of the machines.
 pub(crate) fn run(gate: &mut Gate, compat: &Path, [amd64, arm64]: &[PathBuf; 2]) -> Outcome {
     gate.section("arm64: build of the tests");
     let programs = Built::run(tests_build()?.arg(MESSAGES), "build for arm64")?.test_programs();
+    build_mincore()?;
 
     for machine in MACHINES {
         gate.section(&format!("arm64: {} with pages of {} bytes", machine.cpu, machine.page_bytes));
@@ -103,6 +114,7 @@ impl Machine {
     /// The libraries are Debian's, because glibc 2.17 crashes in this emulation of larger pages.
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(Arm64.emulator());
+        command.arg("-E").arg(format!("LD_PRELOAD={}", workspace().join(MINCORE).display()));
         command.args(["-cpu", self.cpu, "-p", &self.page_bytes.to_string(), "-L"]);
         command.arg(Tools::at_default().debian(Arm64).join("libraries")).arg(program);
         command
