@@ -29,6 +29,7 @@ use crate::{
     Outcome,
     cluster::{Program, Tools},
     crash_groups,
+    faults::loop_disk,
     logged_errors::LoggedErrors,
     print_line,
     testbed::{
@@ -40,7 +41,7 @@ use crate::{
         nodes::{NODES, Nodes, SYNCED, ids},
         results,
     },
-    verdict::{Counts, needs_namespaces},
+    verdict::{Counts, needs, needs_namespaces},
 };
 use fault::Fault;
 use progress::Progress;
@@ -94,6 +95,8 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
     let may_be_apart = namespaces.is_ok();
     if !may_be_apart {
         counts.add("cluster-faults with faults of the network and the disks", &namespaces);
+    } else if let mounts @ Err(_) = needs("loop mounts", loop_disk::probe_mount()) {
+        counts.add("cluster-faults with faults of the disks", &mounts);
     }
     let seed = options.seed.unwrap_or_else(crate::seed);
     let rounds = options.rounds.unwrap_or(if options.seed.is_some() { 1 } else { 12 });

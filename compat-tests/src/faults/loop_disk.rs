@@ -155,6 +155,11 @@ impl Drop for StandingStill {
     }
 }
 
+/// Whether this machine lets us mount a file. Unlike [`probe`], this does not wait for tests that have copied the mounts.
+pub(crate) fn probe_mount() -> Outcome {
+    LoopDisk::create(8).map(drop)
+}
+
 /// Whether this machine lets us mount a file and cut its power.
 pub(crate) fn probe() -> Outcome {
     let mut disk = LoopDisk::create(8)?;

@@ -23,8 +23,7 @@ use super::network::{Network, NodeId};
 use crate::{
     Outcome,
     cluster::{Node, Program},
-    faults::loop_disk::LoopDisk,
-    print_line,
+    faults::loop_disk::{self, LoopDisk},
     raw::{Connection, requests::metadata, text, topic_name},
 };
 
@@ -97,10 +96,9 @@ impl<'a> Nodes<'a> {
         }
         let is_synced = config.contains(&SYNCED);
         let mut nodes = Self { network, words: program.broker(), all, disks: Vec::new(), is_synced, is_tiered: false };
-        if network.is_cuttable()
-            && let Err(error) = nodes.give_disks(DISK_MIB)
-        {
-            print_line(&format!("the disks stay whole: {error}"));
+        // Without loop mounts, `cluster-faults` counts the faults of disks as skipped.
+        if network.is_cuttable() && loop_disk::probe_mount().is_ok() {
+            nodes.give_disks(DISK_MIB)?;
         }
         if matches!(program, Program::Kafka(_)) {
             // Milena needs no formatting.
