@@ -27,8 +27,6 @@ pub(crate) const TOOLS: &[Tool] =
 /// A command line of one of our programs, and the tools without which it is skipped. A suite that lacks root says so itself.
 type Line = (&'static str, &'static [Tool]);
 
-const WITH_CLIENTS: &[Tool] = &[Librdkafka, Kafka, Kcat];
-
 /// The part `clients` has these scenarios. They need other clients than today's of Java and librdkafka, or start a Kafka or a worker.
 const OTHER_CLIENTS: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,4.3.1,kafka-python,logstash,shippers/,telegraf,\
     kafkajs,secured/librdkafka,share_clients/librdkafka,streams/word-count,connect/,disk/*-of-*kafka,clients-during-moves";
@@ -123,13 +121,7 @@ pub(crate) fn lints(gate: &mut Gate, setup: &mut Setup) -> Outcome {
 pub(crate) fn run(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     // It only computes, and the tests below often wait.
     let build = Background::start(vec![job("build of the tests", setup.build(&TESTS))]);
-    // On three nodes, Milena's tools stand in for Kafka's.
-    let [on_one, on_three] =
-        [format!("compat run --skip {OTHER_CLIENTS}"), format!("compat run --three-nodes --skip {OTHER_CLIENTS},cli/")];
-    let scenarios = [&on_one, "compat run --own-tools", "compat run --three-nodes --own-tools", &on_three];
-    for mut job in possible(gate, setup, &scenarios.map(|line| (line, WITH_CLIENTS)))? {
-        gate.tests(&mut job.command)?;
-    }
+    scenarios(gate, setup)?;
 
     for (title, lines) in
         [("three nodes that break, and the guides", &CLUSTERS[..]), ("crashes, disk trouble and planted bugs", &DISKS)]
@@ -148,6 +140,22 @@ pub(crate) fn run(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     gate.section("the rest of the simulations and of the lints");
     gate.join(computations, |_, _| true);
     outcome
+}
+
+fn scenarios(gate: &mut Gate, setup: &Setup) -> Outcome {
+    let mut skipped = OTHER_CLIENTS.to_owned();
+    if let Some(reason) = setup.missing.among(&[Kcat]) {
+        gate.skip("the scenarios with kcat", &reason);
+        skipped.push_str(",kcat");
+    }
+    // On three nodes, Milena's tools stand in for Kafka's.
+    let [on_one, on_three] =
+        [format!("compat run --skip {skipped}"), format!("compat run --three-nodes --skip {skipped},cli/")];
+    let lines = [&on_one, "compat run --own-tools", "compat run --three-nodes --own-tools", &on_three];
+    for mut job in possible(gate, setup, &lines.map(|line| (line, [Librdkafka, Kafka].as_slice())))? {
+        gate.tests(&mut job.command)?;
+    }
+    Ok(())
 }
 
 /// The jobs of those lines that have their tools. The others count as skipped.
