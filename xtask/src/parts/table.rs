@@ -30,6 +30,7 @@ pub(crate) const PARTS: &[Part] = &[
         input: TestBuild,
         covers: "protocol broker/server broker/coordinator broker/share broker/net broker/tls broker/sasl broker/config broker/storage \
                  broker/replica controller/metadata compat-tests/src/scenarios compat-tests/src/raw compat-tests/src/cluster \
+                 compat-tests/src/runner compat-tests/src/context compat-tests/src/compare \
                  compat-tests/src/differential compat-tests/recorded compat-tests/deviations compat-tests/java compat-tests/javascript compat-tests/python",
         minutes: 10,
         steps: &[
@@ -156,7 +157,7 @@ pub(crate) const PARTS: &[Part] = &[
         tools: &[Librdkafka, KafkaTests, Root],
         input: TestBuild,
         covers: "protocol broker/server broker/coordinator broker/share broker/replica broker/config controller/metadata \
-                 compat-tests/kafka-tests",
+                 compat-tests/kafka-tests xtask/src/kafka_tests",
         minutes: 25,
         steps: &[Run(&["xtask kafka-tests"])],
     },
