@@ -52,7 +52,7 @@ const GOLDEN_PACKAGES: [&str; 5] = ["protocol", "storage", "coordinator", "adopt
 /// qemu has no `preadv2`, which these tests are about.
 const NOT_EMULATED: &str = "disk::resident::";
 
-/// The library of [`build_mincore`], relative to the workspace.
+/// [`build_mincore`] writes its library to this path, which is relative to the workspace.
 const MINCORE: &str = "target/cross/emulated_mincore.so";
 
 pub(crate) fn run_task(binaries: &Binaries) -> Outcome<bool> {
