@@ -152,8 +152,13 @@ impl Segment {
 
     /// Give all files the names of the next stage. After an error it may be called again: what was renamed is passed over.
     pub(crate) fn advance_to(&self, next: Stage) -> Result<(), DiskError> {
+        let keeps_order = next == Stage::Live && self.has_transaction_index();
         let mut stage = self.stage.write();
         for suffix in SUFFIXES {
+            // A start removes an index that has its name while its .log has not. It cannot tell that a .txnindex is missing.
+            if keeps_order && suffix == TRANSACTION_INDEX {
+                self.sync_dir()?;
+            }
             let (from, to) = (self.path_at(*stage, suffix), self.path_at(next, suffix));
             match self.place.disk().rename(&from, &to) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
