@@ -1,7 +1,10 @@
-//! Before each fault, the in-sync replicas must prove that they are equal. Then one replica is damaged, and heals.
+//! Before each fault, the in-sync replicas must prove that they are equal. Then the store loses a chunk and one replica is
+//! damaged, and both heal.
 
 use milena_metadata::PartitionRegistration;
-use milena_storage::scrub::{Method, Question};
+use milena_storage::batch_headers;
+use milena_storage::scrub::{Method, Question, Wanted};
+use milena_tier::Kind;
 use rand::Rng;
 
 use crate::broker::{Broker, Source};
@@ -16,7 +19,9 @@ pub(crate) fn happen(
     partition: &PartitionRegistration,
     world: &mut World,
 ) -> Result<(), String> {
-    compare(&replicas(brokers, |id| partition.isr.contains(&id)), world)?;
+    let in_sync = replicas(brokers, |id| partition.isr.contains(&id));
+    compare(&in_sync, world)?;
+    in_sync.iter().try_for_each(|replica| lose_and_upload_chunk(replica, world))?;
 
     let patient = partition.replicas[world.random.random_range(0..partition.replicas.len())];
     let sources =
@@ -45,5 +50,31 @@ fn compare(replicas: &[Source], world: &mut World) -> Result<(), String> {
             return Err(format!("{question:?} finds the differences {differences:?}, and {:?}", digest.damage));
         }
     }
+    Ok(())
+}
+
+/// Removes the newest chunk whose records this replica still has. The replica must rebuild its very bytes, although another one
+/// may have uploaded it from other segments.
+fn lose_and_upload_chunk((reader, high_watermark): &Source, world: &mut World) -> Result<(), String> {
+    let mut chunks = world.store.objects.iter().rev().filter(|(object, _)| matches!(object.kind, Kind::Chunk(_)));
+    let held = chunks.find_map(|(object, bytes)| {
+        let offsets = batch_headers(bytes).next()?.base_offset..batch_headers(bytes).last()?.next_offset();
+        (reader.log_start_offset() <= offsets.start && offsets.end <= *high_watermark).then_some((*object, offsets))
+    });
+    let Some((object, offsets)) = held else { return Ok(()) };
+    let lost = world.store.objects.remove(&object);
+
+    let (mut wanted, mut chunk) = (Wanted { offsets, witnesses: Vec::new(), is_forced: true }, Vec::new());
+    while !wanted.offsets.is_empty() {
+        let piece =
+            reader.piece(&wanted, 0, 1_000, &mut |_| true).ok().filter(|it| it.end_offset > wanted.offsets.start);
+        let piece = piece.ok_or_else(|| format!("an in-sync replica lacks {:?} of {object}", wanted.offsets))?;
+        wanted.offsets.start = piece.end_offset;
+        chunk.extend(piece.batches);
+    }
+    if lost.as_ref() != Some(&chunk) {
+        return Err(format!("an in-sync replica has other bytes for {object}"));
+    }
+    world.store.objects.insert(object, chunk);
     Ok(())
 }

@@ -16,6 +16,7 @@ mod compact;
 mod cut;
 mod future_log;
 mod history;
+mod lost_head;
 mod mend;
 mod mirror;
 mod move_to;
@@ -100,6 +101,8 @@ pub struct Log {
     segments: Arc<[Arc<Segment>]>,
     reader: Arc<LogReader>,
     log_start_offset: Offset,
+    /// See [`LogReader::lost_from`].
+    lost_from: Option<Offset>,
     log_end_offset: Offset,
     recovery_point: Offset,
     /// As the log has last heard it.
@@ -155,6 +158,7 @@ impl Log {
             size_in_bytes: segments.iter().map(|segment| segment.size()).sum(),
             segments: Arc::clone(&segments),
             log_start_offset: loaded.log_start_offset,
+            lost_from: loaded.lost_from,
             log_end_offset: loaded.log_end_offset,
             first_unstable_offset: None,
             first_dirty_offset,
@@ -174,6 +178,7 @@ impl Log {
             segments,
             reader: Arc::new(LogReader::new(view)),
             log_start_offset: loaded.log_start_offset,
+            lost_from: loaded.lost_from,
             log_end_offset: loaded.log_end_offset,
             recovery_point,
             high_watermark: 0,
@@ -239,6 +244,7 @@ impl Log {
             }
             view.active_bytes = active_bytes;
             view.log_start_offset = self.log_start_offset;
+            view.lost_from = self.lost_from;
             view.log_end_offset = self.log_end_offset;
             view.first_unstable_offset = first_unstable;
             view.first_dirty_offset = self.first_dirty_offset;

@@ -43,6 +43,8 @@ use snapshots::snapshot_name;
 pub(crate) struct Loaded {
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) log_start_offset: Offset,
+    /// Where the leader epochs say that the log began, if that is below its start.
+    pub(crate) lost_from: Option<Offset>,
     pub(crate) log_end_offset: Offset,
     pub(crate) producers: ProducerState,
     /// Offsets of the `.snapshot` files, ascending.
@@ -223,7 +225,11 @@ impl Loader<'_> {
         let log_start_offset = open.log_start_offset.max(first_base);
         // An epoch that began at the log end has no records yet; it stays, and the next one replaces it.
         leader_epochs_changed |= leader_epochs.truncate_from_end(log_end_offset.saturating_add(1));
-        leader_epochs_changed |= leader_epochs.truncate_from_start(log_start_offset);
+        // The epochs of a tiered log may begin in the tier.
+        let may_be_lost = log_start_offset < log_end_offset && !open.config.remote_storage_enable;
+        let began = leader_epochs.entries().first().map(|first| first.start_offset.max(open.log_start_offset));
+        let lost_from = began.filter(|began| may_be_lost && *began < log_start_offset);
+        leader_epochs_changed |= leader_epochs.truncate_from_start(lost_from.unwrap_or(log_start_offset));
         if first_unflushed >= files.len() {
             self.drop_snapshots(&mut snapshots, log_end_offset)?;
             let (state, from) = self.newest_snapshot(&mut snapshots, log_end_offset, &segments)?;
@@ -247,6 +253,7 @@ impl Loader<'_> {
         Ok(Loaded {
             segments,
             log_start_offset,
+            lost_from,
             log_end_offset,
             producers,
             snapshots,

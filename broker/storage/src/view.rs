@@ -62,6 +62,7 @@ pub(crate) struct View {
     pub(crate) active_bytes: u64,
     pub(crate) size_in_bytes: u64,
     pub(crate) log_start_offset: Offset,
+    pub(crate) lost_from: Option<Offset>,
     pub(crate) log_end_offset: Offset,
     pub(crate) first_unstable_offset: Option<Offset>,
     pub(crate) first_dirty_offset: Option<Offset>,
@@ -170,6 +171,17 @@ impl LogReader {
     /// No record from this offset on has made compaction remove an older one.
     pub fn keys_end(&self) -> Offset {
         self.view.read().keys_end
+    }
+
+    /// Where the log began, if its oldest segments have vanished while it was closed. Other replicas may still have them.
+    pub fn lost_from(&self) -> Option<Offset> {
+        self.view.read().lost_from
+    }
+
+    /// Everything below was deleted on purpose. It is the log start, unless the oldest segments are [lost](Self::lost_from).
+    pub fn deleted_end(&self) -> Offset {
+        let view = self.view.read();
+        view.lost_from.unwrap_or(view.log_start_offset)
     }
 
     /// Whether a segment with records begins at this offset, or a closed one without any.

@@ -460,6 +460,79 @@ fn a_crash_at_any_step_of_a_mending_loses_nothing() {
     }
 }
 
+/// Removes the first three segments while the log is closed. Returns where it starts now.
+fn lose_head(replica: &mut Replica) -> Offset {
+    for path in &replica.files("log")[..3] {
+        replica.disk.remove_file(path).unwrap();
+    }
+    replica.disk.sync_dir(&replica.opener.dir).unwrap();
+    replica.reopen(Crash::Process);
+    replica.log.flush(NOW).unwrap();
+    replica.log.log_start_offset()
+}
+
+#[test]
+fn lost_oldest_segments_come_back_although_the_power_fails_at_any_step() {
+    for operation in 0.. {
+        let (mut replica, source, _) = pair(operation, operation % 2 == 0);
+        assert!(lose_head(&mut replica) > 0);
+        replica.disk.fail_after(operation, Fault::Stop);
+        let is_done = replica.mend(Aim::Head(0), &source).is_ok();
+        assert!(!is_done || replica.bytes() == source.bytes());
+
+        replica.reopen(Crash::Power(operation));
+        if replica.log.log_start_offset() > 0 {
+            assert_eq!(replica.log.reader().lost_from(), Some(0), "operation {operation}");
+            assert!(!is_done && replica.mend(Aim::Head(0), &source).unwrap());
+        }
+        assert!(
+            replica.log.reader().lost_from().is_none() && replica.bytes() == source.bytes(),
+            "operation {operation}"
+        );
+        assert_eq!(committed_entries(&replica.log, 500), committed_entries(&source.log, 500), "operation {operation}");
+        if is_done {
+            return assert!(operation > 20);
+        }
+    }
+}
+
+#[test]
+fn deleted_records_are_not_lost_ones() {
+    let (mut replica, source, _) = pair(1, false);
+    let (start, end) = (lose_head(&mut replica), replica.log.log_end_offset());
+    replica.log.delete_records(5, end, Reason::DeleteRecords).unwrap();
+    replica.reopen(Crash::Process);
+    assert_eq!((replica.log.reader().lost_from(), replica.log.log_start_offset()), (Some(5), start));
+    assert!(replica.mend(Aim::Head(0), &source).is_err());
+
+    for seed in 0..SEEDS {
+        let (mut replica, ..) = pair(1, false);
+        replica.log.delete_records(start, end, Reason::DeleteRecords).unwrap();
+        replica.log.run_retention(NOW, end).unwrap().unwrap();
+        replica.reopen(Crash::Power(seed));
+        assert_eq!(replica.log.reader().lost_from(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn keys_that_a_longer_log_has_replaced_do_not_count() {
+    let mut new = Replica::new(1_000, true);
+    for (key, value) in
+        [("a", Some("1")), ("b", Some("1")), ("c", Some("1")), ("a", Some("2")), ("b", None), ("d", Some("1"))]
+    {
+        append_batch(&mut new.log, keyed(key, value)).unwrap();
+    }
+    let (old, lacking) = (Replica::of(&new.bytes(), 1_000, true, 3..6), Replica::of(&new.bytes(), 1_000, true, 2..3));
+    let live = |end| question(3, Method::LiveKeys { end, keyless_from: 0, is_thorough: true });
+    let digest =
+        |replica: &Replica, question: &Question| replica.log.reader().digest(question, 9, &mut |_| true).unwrap();
+
+    let replaced = digest(&new, &Question { offsets: 3..6, ..question(0, Method::Keys) }).keys;
+    let of_old = old.log.reader().digest_without(&live(3), &replaced, 9, &mut |_| true).unwrap();
+    assert_eq!((replaced.len(), &of_old.sums), (3, &digest(&new, &live(6)).sums));
+    assert_eq!(live(3).differences(&of_old, &digest(&lacking, &live(6))), std::slice::from_ref(&(2..3)));
+}
+
 #[test]
 fn a_log_that_a_start_refuses_is_mended_for_the_next_one() {
     let (mut replica, source, _) = pair(1, false);

@@ -7,6 +7,7 @@ use milena_protocol::record_batch::recompute_crc;
 use super::*;
 
 const VALUES: [&str; 3] = ["first", "second", "third"];
+const CLEANING: &str = "log.cleaner.backoff.ms=50\nlog.cleaner.min.cleanable.ratio=0.01\nlog.roll.ms=1";
 const ALL_EQUAL: &str = "Partitions: 1 equal, 0 different, 0 damaged, 0 not seen.\n";
 
 impl Cluster {
@@ -54,6 +55,33 @@ impl Cluster {
         self.until_in_sync(&[1, 2]);
         self.restart(2);
         assert_eq!(self.until_in_sync(&[1, 2]).leader_id.0, 1);
+    }
+
+    /// Leaves a stopped broker the files that it would have if its first batch had been a segment, and had vanished.
+    fn lose_first_batch(&self, id: i32) {
+        let (sound, first) = (self.first_bytes(id), self.first_segment(id));
+        let second = batches(&sound).next().unwrap().unwrap().bytes().len();
+        fs::write(self.log_of(id, 0).join("00000000000000000001.log"), &sound[second..]).unwrap();
+        for end in ["log", "index", "timeindex"] {
+            fs::remove_file(first.with_extension(end)).unwrap();
+        }
+    }
+
+    /// Gives each record a later timestamp, so that it closes a segment.
+    fn produce_keyed(&self, after_ms: i64, entries: &[(&str, Option<&str>)]) {
+        for (time, (key, value)) in (1_700_000_000_000 + after_ms..).step_by(10).zip(entries) {
+            let mut batch = BatchBuilder::new();
+            batch.append(time, Some(key.as_bytes()), value.map(str::as_bytes), []);
+            let request = produce_to(TOPIC, 0, -1, batch.build().unwrap().freeze()).with_timeout_ms(5_000);
+            until("the record is acknowledged", || {
+                let answer: ProduceResponse = self.ask(1, ApiKey::Produce, 9, &request)?;
+                (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
+            });
+        }
+    }
+
+    fn has(&self, id: i32, value: &str) -> bool {
+        self.first_bytes(id).windows(value.len()).any(|it| it == value.as_bytes())
     }
 
     /// The names in a log dir that end like this.
@@ -200,26 +228,16 @@ fn a_difference_changes_nothing_until_the_operator_chooses() {
 
 #[test]
 fn a_replica_that_is_not_compacted_equals_one_that_is() {
-    let mut cluster =
-        Cluster::configure("log.cleaner.backoff.ms=50\nlog.cleaner.min.cleanable.ratio=0.01\nlog.roll.ms=1");
+    let mut cluster = Cluster::configure(CLEANING);
     cluster.set(2, "log.cleaner.enable=false");
     cluster.start_all();
     cluster.create_topic(&[1, 2]);
     cluster.alter_config(ConfigResourceType::Topic, "cleanup.policy", Some("compact"));
     cluster.until_in_sync(&[1, 2]);
     let entries = [("a", Some("old")), ("b", Some("deleted")), ("a", Some("new")), ("b", None), ("c", Some("last"))];
-    for (time, (key, value)) in (1_700_000_000_000..).step_by(10).zip(entries) {
-        let mut batch = BatchBuilder::new();
-        batch.append(time, Some(key.as_bytes()), value.map(str::as_bytes), []);
-        let request = produce_to(TOPIC, 0, -1, batch.build().unwrap().freeze()).with_timeout_ms(5_000);
-        until("the record is acknowledged", || {
-            let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
-            (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
-        });
-    }
-    let has = |id: i32, value: &str| cluster.first_bytes(id).windows(value.len()).any(|it| it == value.as_bytes());
-    until("broker 1 has compacted", || (has(1, "new") && !has(1, "deleted")).then_some(()));
-    assert!(has(2, "old"));
+    cluster.produce_keyed(0, &entries);
+    until("broker 1 has compacted", || (cluster.has(1, "new") && !cluster.has(1, "deleted")).then_some(()));
+    assert!(cluster.has(2, "old"));
     assert_eq!(cluster.verify(""), (0, ALL_EQUAL.to_owned()));
 }
 
@@ -268,20 +286,71 @@ fn a_proof_goes_on_after_a_restart() {
 }
 
 #[test]
-fn a_follower_that_has_lost_its_oldest_records_is_not_equal() {
+fn a_follower_that_has_lost_its_oldest_records_without_a_trace_is_not_equal() {
     let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);
     cluster.stop(2);
-    let (sound, first) = (cluster.first_bytes(2), cluster.first_segment(2));
-    let second = batches(&sound).next().unwrap().unwrap().bytes().len();
-    fs::write(cluster.log_of(2, 0).join("00000000000000000001.log"), &sound[second..]).unwrap();
-    for end in ["log", "index", "timeindex"] {
-        fs::remove_file(first.with_extension(end)).unwrap();
-    }
+    cluster.lose_first_batch(2);
+    fs::remove_file(cluster.log_of(2, 0).join("leader-epoch-checkpoint")).unwrap();
     cluster.launch(2);
     cluster.until_in_sync(&[1, 2]);
 
     let (code, said) = cluster.verify("");
     assert!(code == 1 && said.contains("Broker 2 lacks the offsets 0, which have not expired"), "{said}");
+}
+
+/// Its followers once took the loss for retention, and deleted the last copies.
+#[test]
+fn a_leader_that_has_lost_its_oldest_segment_gets_it_back() {
+    let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);
+    cluster.stop(2);
+    cluster.until_in_sync(&[1]);
+    cluster.stop(1);
+    cluster.lose_first_batch(1);
+    cluster.launch(1);
+    assert_eq!(cluster.produce("fourth"), 3);
+    let (code, said) = cluster.verify("");
+    assert!(code == 1 && said.contains("Broker 1 has lost its oldest segments"), "{said}");
+
+    // The evidence outlasts a restart.
+    cluster.restart(1);
+    cluster.launch(2);
+    cluster.until_printed(1, "Before the repair: its oldest segments were missing");
+    cluster.until_in_sync(&[1, 2]);
+    assert_eq!(cluster.values(), ["0 first", "1 second", "2 third", "3 fourth"]);
+    assert_eq!(cluster.verify(""), (0, ALL_EQUAL.to_owned()));
+}
+
+#[test]
+fn oldest_segments_that_an_operator_removes_everywhere_are_given_up() {
+    let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);
+    for id in [2, 1] {
+        cluster.stop(id);
+        cluster.lose_first_batch(id);
+    }
+    (1..=2).for_each(|id| cluster.launch(id));
+    cluster.until_in_sync(&[1, 2]);
+    assert_eq!(cluster.verify(""), (0, ALL_EQUAL.to_owned()));
+}
+
+/// The old broker has missed the record with which the new replica compacts.
+#[test]
+fn an_old_replica_is_deleted_although_later_records_have_replaced_its_own() {
+    let cluster = Cluster::start_with(&format!("{CLEANING}\nlog.segment.delete.delay.ms=0"));
+    cluster.create_topic(&[1, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.alter_config(ConfigResourceType::Topic, "cleanup.policy", Some("compact"));
+    cluster.until_in_sync(&[1, 2]);
+    cluster.produce_keyed(0, &[("a", Some("old")), ("b", Some("stays")), ("c", Some("stays"))]);
+
+    cluster.signal_all("STOP", &[2]);
+    cluster.reassign(&[1]);
+    cluster.produce_keyed(1_000, &[("a", Some("new")), ("d", Some("next")), ("e", Some("last"))]);
+    until("broker 1 has compacted", || (cluster.has(1, "new") && !cluster.has(1, "old")).then_some(()));
+    cluster.signal_all("CONT", &[2]);
+    until("the old log is gone", || {
+        (!cluster.log_of(2, 0).exists() && cluster.lying_in(2, "-delete").is_empty()).then_some(())
+    });
+    assert_eq!(cluster.lying_in(2, "-stray"), [""; 0]);
 }
 
 #[test]

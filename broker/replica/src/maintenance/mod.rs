@@ -196,7 +196,7 @@ impl Due {
         }
         if self.log_starts {
             directories.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
-                Some(partition.reader().log_start_offset()).filter(|offset| *offset > 0)
+                Some(partition.reader().deleted_end()).filter(|offset| *offset > 0)
             });
         }
     }

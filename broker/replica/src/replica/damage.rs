@@ -34,6 +34,8 @@ pub(crate) struct Damaged {
     pub(crate) segments: BTreeMap<Offset, String>,
     /// Segments that must be read to tell whether they, or the ones before them, are damaged.
     pub(crate) suspects: BTreeSet<Offset>,
+    /// Whether its oldest segments may be lost. That is damage only if another replica still has their records.
+    pub(crate) lacks_head: bool,
     /// Whether the damage has taken the replica offline.
     pub(crate) is_offline: bool,
     /// The log dir of a log that could not be opened, and the reason.
@@ -63,7 +65,7 @@ impl Damage {
         let mut replicas = self.replicas.lock();
         let damaged = replicas.entry(place).or_default();
         change(damaged);
-        if damaged.reason().is_none() && damaged.suspects.is_empty() && !damaged.is_offline {
+        if damaged.reason().is_none() && damaged.suspects.is_empty() && !damaged.lacks_head && !damaged.is_offline {
             replicas.remove(&place);
         }
     }
@@ -85,6 +87,12 @@ impl Damage {
     /// A read has not found a segment's file. The usual cause is retention, so the segment is only suspected.
     pub(super) fn on_missing(&self, place: Place, path: &Path) {
         self.change(place, |damaged| damaged.suspects.extend(segment_of(path)));
+        self.added.notify_one();
+    }
+
+    /// A start has found that the oldest segments of a log are missing.
+    pub(super) fn on_lost_head(&self, place: Place) {
+        self.change(place, |damaged| damaged.lacks_head = true);
         self.added.notify_one();
     }
 

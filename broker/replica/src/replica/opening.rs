@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::HashMap;
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metadata::log_report::Loss;
-use milena_protocol::{Timestamp, TopicPartition};
+use milena_protocol::{Offset, Timestamp, TopicPartition};
 use milena_storage::log_dir::LoadLog;
 use milena_storage::{LogConfig, StorageError};
 use parking_lot::Mutex;
@@ -225,7 +225,7 @@ impl Replicas {
             now,
             producer_id_expiration_ms: self.settings.producer_id_expiration_ms(image),
         };
-        let opened = match opening {
+        let mut opened = match opening {
             Opening::Existing => {
                 let stored = self.directories.recovery_point(log_dir, &topic_partition);
                 let opened = self.directories.open_log(log_dir, load)?;
@@ -243,6 +243,13 @@ impl Replicas {
         };
         // Known damage belongs to an earlier log of this replica.
         self.host.damage.forget((topic.id, index));
+        if opened.log.reader().lost_from().is_some() {
+            if image.features.checks_replicas() {
+                self.host.damage.on_lost_head((topic.id, index));
+            } else {
+                opened.log.give_up_below(Offset::MAX)?;
+            }
+        }
         let replication = self.replication(image, &topic.name, config);
         Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
     }

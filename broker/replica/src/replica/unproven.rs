@@ -38,6 +38,8 @@ pub(crate) struct Unproven {
     /// It has the directory as its only path.
     pub(crate) deletion: ScheduledDeletion,
     pub(crate) marker: Marker,
+    /// Whether a start has found it. The log was not synced when it left.
+    pub(crate) has_restarted: bool,
     /// When the first attempt has failed, by the steady clock.
     pub(crate) fails_since: Option<std::time::Duration>,
 }
@@ -120,7 +122,7 @@ impl Replicas {
 
         self.directories.forget(log_dir);
         let (place, name) = (partition.place(), partition.topic_partition.clone());
-        self.unproven.add(Unproven { place, name, log_dir, deletion, marker, fails_since: None });
+        self.unproven.add(Unproven { place, name, log_dir, deletion, marker, has_restarted: false, fails_since: None });
         true
     }
 
@@ -129,7 +131,15 @@ impl Replicas {
         match (directory.topic_id, self.marker_in(log_dir, &directory.path)) {
             (Some(topic_id), Some(marker)) => {
                 let (place, name) = ((topic_id, directory.topic_partition.partition), directory.topic_partition);
-                self.unproven.add(Unproven { place, name, log_dir, deletion, marker, fails_since: None });
+                self.unproven.add(Unproven {
+                    place,
+                    name,
+                    log_dir,
+                    deletion,
+                    marker,
+                    has_restarted: true,
+                    fails_since: None,
+                });
             }
             _ => self.schedule_deletion(log_dir, deletion),
         }

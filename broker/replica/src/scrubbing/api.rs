@@ -63,6 +63,8 @@ pub(super) enum Answer {
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Status {
     pub(super) log_start_offset: Offset,
+    /// Where it began, if it has lost its oldest segments.
+    pub(super) lost_from: Option<Offset>,
     pub(super) high_watermark: Offset,
     pub(super) last_stable_offset: Offset,
     /// How far it has compacted; `None` if it never has.

@@ -41,6 +41,8 @@ pub(super) struct Comparison<'a> {
     pub(super) offsets: Range<Offset>,
     /// Whether the topic is being compacted. Otherwise live keys are compared only where batches differ.
     pub(super) is_compacted: bool,
+    /// For an old log and a replica: a key does not count if the replica has a later record of it.
+    pub(super) skips_replaced: bool,
     pub(super) urgency: Urgency,
 }
 
@@ -118,9 +120,37 @@ impl Scrubber {
         let Comparison { place, parties, urgency, .. } = *comparison;
         let statuses = try_join_all(parties.iter().map(|party| self.status_of(party, place))).await?;
         let question = question(comparison, round, &statuses, [rand::random(), rand::random()])?;
-        let digests =
-            try_join_all(parties.iter().map(|party| self.digest_of(party, place, question.clone(), urgency))).await?;
+        let digests = match (parties, &statuses[..]) {
+            ([Party::Old(old, _), new], [_, status]) if comparison.skips_replaced && round.is_of_keys => {
+                self.digests_without_replaced(place, old, (new, status), &question).await?
+            }
+            _ => try_join_all(parties.iter().map(|it| self.digest_of(it, place, question.clone(), urgency))).await?,
+        };
         Ok((question, statuses, digests))
+    }
+
+    /// The replica may have compacted with records that the old log has never had. So it lists their keys, and neither counts these.
+    async fn digests_without_replaced(
+        self: &Arc<Self>,
+        place: Place,
+        old: &Arc<LogReader>,
+        (new, status): (&Party, &Status),
+        question: &Question,
+    ) -> Result<Vec<Digest>, String> {
+        let mut up_to_now = question.clone();
+        let Method::LiveKeys { end, .. } = &mut up_to_now.method else {
+            return Err("no keys are asked for".to_owned());
+        };
+        let later = std::mem::replace(end, status.last_stable_offset).max(status.log_start_offset)..*end;
+
+        let listing = Question { offsets: later, method: Method::Keys, ..*question };
+        let listed = self.digest_of(new, place, listing, Urgency::Now).await?;
+        if !listed.damage.is_empty() {
+            return Ok(vec![Digest::default(), listed]);
+        }
+        let of_new = self.digest_of(new, place, up_to_now, Urgency::Now).await?;
+        let of_old = self.reading.digest_without(Arc::clone(old), question.clone(), listed.keys, Urgency::Now).await;
+        Ok(vec![of_old.map_err(|error| format!("the old log cannot be read: {error}"))?, of_new])
     }
 
     pub(super) async fn status_of(self: &Arc<Self>, party: &Party, place: Place) -> Result<Status, String> {

@@ -3,6 +3,7 @@
 //! It says that it heals, and then asks the others whether they do, so two never heal at once. A replica that serves goes on
 //! serving. One that is offline, or whose log a start has refused, comes back when it is mended.
 
+mod head;
 mod mending;
 
 use std::collections::BTreeMap;
@@ -121,6 +122,7 @@ impl Scrubber {
             return Err(Obstacle::cheap("its replica is offline"));
         };
 
+        let heals_head = damaged.lacks_head && matches!(job, Job::Heal);
         let (aims, preferred) = match job {
             Job::Fill(offsets) => {
                 (offsets.into_iter().map(|it| (Aim::Gaps(it), "it had a gap".to_owned())).collect(), None)
@@ -131,7 +133,7 @@ impl Scrubber {
             }
             Job::Heal | Job::Digest(..) => (self.damaged_segments(&partition, &damaged).await, None),
         };
-        let repairs = if aims.is_empty() { Vec::new() } else { self.mend_all(&partition, aims, preferred).await? };
+        let mut repairs = if aims.is_empty() { Vec::new() } else { self.mend_all(&partition, aims, preferred).await? };
 
         let is_healed = self.damage().get(place).is_some_and(|it| it.is_offline && it.segments.is_empty());
         if is_healed {
@@ -142,6 +144,9 @@ impl Scrubber {
             } else {
                 self.damage().change(place, |it| it.is_offline = true);
             }
+        }
+        if heals_head {
+            repairs.extend(self.heal_head(&partition).await?);
         }
         Ok(repairs)
     }

@@ -7,7 +7,7 @@ use milena_storage::scrub::ClosedLog;
 use tokio::time::sleep;
 
 use super::api::{Status, Urgency};
-use super::compare::{Comparison, Outcome, Party, describe};
+use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects::LocalCopy;
 use super::scrubber::{Scrubber, TARGET};
 use crate::replica::unproven::Unproven;
@@ -16,6 +16,13 @@ use crate::replica::unproven::Unproven;
 const PATIENCE: Duration = Duration::from_mins(5);
 const PAUSE: Duration = Duration::from_secs(2);
 
+/// Why an old log stays.
+struct Kept {
+    reason: String,
+    /// Whether the new replica may lack records. Otherwise the logs only cannot be compared.
+    is_alarm: bool,
+}
+
 impl Scrubber {
     /// Runs for ever. It compares one log at a time.
     pub(super) async fn keep_proving(self: &Arc<Self>) {
@@ -23,13 +30,13 @@ impl Scrubber {
         loop {
             let mut has_failures = false;
             for mut log in replicas.unproven.take().await {
-                let reason = match Box::pin(self.prove(&log)).await {
+                let Kept { reason, is_alarm } = match Box::pin(self.prove(&log)).await {
                     Ok(None) => {
                         tracing::debug!(target: TARGET, "The old log of {} can go", log.name);
                         replicas.schedule_deletion(log.log_dir, log.deletion);
                         continue;
                     }
-                    Ok(Some(reason)) => reason,
+                    Ok(Some(kept)) => kept,
                     Err(reason) => {
                         let now = self.node.clock.monotonic();
                         if now < *log.fails_since.get_or_insert(now) + PATIENCE {
@@ -37,12 +44,12 @@ impl Scrubber {
                             has_failures = true;
                             continue;
                         }
-                        format!("no new replica has shown its records: {reason}")
+                        Kept { reason: format!("no new replica has shown its records: {reason}"), is_alarm: true }
                     }
                 };
                 for path in &log.deletion.paths {
                     crate::env::blocking(|| {
-                        replicas.directories().keep_unproven(log.log_dir, path, &log.name, &reason);
+                        replicas.directories().keep_unproven(log.log_dir, path, &log.name, &reason, is_alarm);
                     });
                 }
             }
@@ -53,7 +60,7 @@ impl Scrubber {
     }
 
     /// Returns why the log must stay, or `None` if it may go. The error says why nothing is known yet.
-    async fn prove(self: &Arc<Self>, log: &Unproven) -> Result<Option<String>, String> {
+    async fn prove(self: &Arc<Self>, log: &Unproven) -> Result<Option<Kept>, String> {
         let (image, marker) = (self.node.image(), log.marker);
         // The topic is deleted.
         let Some(registration) = image.topics.partition_by_id(log.place.0, log.place.1) else { return Ok(None) };
@@ -68,7 +75,7 @@ impl Scrubber {
             log_start_offset: marker.log_start_offset,
             log_end_offset: Some(marker.log_end_offset),
             is_compacted: marker.is_compacted,
-            keys_end: marker.keys_end,
+            keys_end: 0,
             stop_offset: None,
         };
         let reader = crate::env::blocking(|| self.node.replicas.directories().read_closed(log.log_dir, &closed))?;
@@ -84,31 +91,44 @@ impl Scrubber {
         let parties = [Party::Old(Arc::clone(&copy.reader), status), Party::Replica(broker)];
         let offsets = marker.log_start_offset..marker.high_watermark;
         let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.place.0);
-        let comparison =
-            Comparison { place: log.place, parties: &parties, offsets, is_compacted, urgency: Urgency::Now };
+        let (place, urgency) = (log.place, Urgency::Now);
+        let comparison = Comparison { place, parties: &parties, offsets, is_compacted, skips_replaced: false, urgency };
 
-        let outcome = self.compare(&comparison).await;
-        let new = self.status_of(&parties[1], log.place).await?;
-        if outcome.is_err() && new.first_dirty_offset > Some(marker.last_stable_offset) {
-            return Ok(Some(format!(
-                "broker {broker} has compacted later records already, so no loss is known, but none is ruled out"
-            )));
+        let mut outcome = self.compare(&comparison).await;
+        if !matches!(
+            outcome,
+            Ok(Outcome::Equal | Outcome::Damaged(_) | Outcome::Different(Difference { is_of_keys: false, .. }))
+        ) {
+            outcome = self.compare(&Comparison { skips_replaced: true, ..comparison }).await;
         }
+        let new = self.status_of(&parties[1], log.place).await?;
+        let uncertain = |reason| Ok(Some(Kept { reason, is_alarm: false }));
         match outcome? {
             // The comparison has begun at the start of the new replica. The tier must have what lies before it.
-            Outcome::Equal => {
+            Outcome::Equal if new.lost_from.is_none() => {
                 let tier = self.node.image().tiers.get(log.place.0, log.place.1);
-                copy.show(&self.node, &tier, new.log_start_offset)
-                    .await
-                    .map(|()| None)
-                    .map_err(|error| error.to_string())
+                let shown = copy.show(&self.node, &tier, new.log_start_offset).await;
+                shown.map(|()| None).map_err(|error| error.to_string())
             }
-            Outcome::Different(difference) => Ok(Some(format!(
-                "broker {broker} has other records at the offsets {}",
-                describe(&difference.ranges[1])
-            ))),
+            Outcome::Equal => Err(format!("broker {broker} has lost its oldest segments")),
+            // It may have copied a part of a compacted log, without the later records that replace the rest.
+            Outcome::Different(Difference { is_of_keys: true, .. }) if !registration.isr.contains(&broker) => {
+                Err(format!("broker {broker} is not in sync"))
+            }
+            Outcome::Different(Difference { ranges, gaps, is_of_keys }) => {
+                let offsets = describe(&ranges[1]);
+                let doubt = if log.has_restarted && gaps[1].is_empty() {
+                    "a power cut may have taken records from this log"
+                } else if is_of_keys && new.first_dirty_offset > Some(marker.last_stable_offset) {
+                    "it may have removed later tombstones already"
+                } else {
+                    let reason = format!("broker {broker} has other records at the offsets {offsets}");
+                    return Ok(Some(Kept { reason, is_alarm: true }));
+                };
+                uncertain(format!("broker {broker} differs at the offsets {offsets}, but {doubt}"))
+            }
             Outcome::Damaged(damage) => match (damage[0].first(), damage[1].first()) {
-                (Some(own), _) => Ok(Some(format!("it is damaged, and cannot be compared: {}", own.reason))),
+                (Some(own), _) => uncertain(format!("it is damaged, and cannot be compared: {}", own.reason)),
                 // That replica may heal.
                 (None, other) => Err(format!("broker {broker}: {}", other.map_or("", |other| &other.reason))),
             },

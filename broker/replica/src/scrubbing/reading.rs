@@ -1,5 +1,6 @@
 //! Runs the reads of scrubs on threads of low priority, and limits their number and their rate.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -62,10 +63,22 @@ impl Reading {
         question: Question,
         urgency: Urgency,
     ) -> Result<Digest, ScrubError> {
+        self.digest_without(reader, question, BTreeSet::new(), urgency).await
+    }
+
+    /// See [`LogReader::digest_without`]. Cancel-safe.
+    pub(super) async fn digest_without(
+        self: &Arc<Self>,
+        reader: Arc<LogReader>,
+        question: Question,
+        replaced: BTreeSet<u64>,
+        urgency: Urgency,
+    ) -> Result<Digest, ScrubError> {
         let gate = &self.gates[usize::from(urgency == Urgency::Now)][usize::from(question.method != Method::Batches)];
         let _inside = gate.acquire().await;
         let memory = usize::try_from(self.node.settings().log_cleaner_dedupe_buffer_size).unwrap_or(0);
-        self.run(urgency, move |pace| reader.digest(&question, memory / KEY_DIGESTS_MAX / KEY_BYTES, pace)).await
+        let keys_max = memory / KEY_DIGESTS_MAX / KEY_BYTES;
+        self.run(urgency, move |pace| reader.digest_without(&question, &replaced, keys_max, pace)).await
     }
 
     /// Runs `read` on a separate thread. Its `Pace` callback returns false once the caller is dropped.

@@ -108,6 +108,7 @@ impl Scrubber {
         let Readable { reader, high_watermark, log_dir } = self.readable(place).await?;
         Ok(Status {
             log_start_offset: reader.log_start_offset(),
+            lost_from: reader.lost_from(),
             high_watermark,
             last_stable_offset: reader.last_stable_offset(high_watermark),
             first_dirty_offset: reader.first_dirty_offset(),
@@ -120,7 +121,7 @@ impl Scrubber {
     async fn piece(&self, place: Place, wanted: Wanted) -> Result<Piece, String> {
         let Readable { reader, high_watermark, .. } = self.readable(place).await?;
         // The records below the leader's start are deleted. A follower's start may be a loss of its own.
-        let start = reader.log_start_offset();
+        let start = reader.deleted_end();
         if wanted.offsets.start < start && self.hosted(place).is_ok_and(|partition| partition.leader_epoch().is_some())
         {
             let first = self.read_piece(&reader, wanted.clone(), high_watermark).await?;

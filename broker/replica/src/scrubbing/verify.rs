@@ -69,6 +69,7 @@ impl Scrubber {
         prefer: Option<i32>,
     ) -> Verification {
         let (leader_epoch, mut pass) = (partition.leader_epoch(), Pass::new(self, partition, urgency, prefer));
+        pass.heal_heads().await;
         if let Err(reason) = pass.compare_logs().await {
             pass.find(Verdict::NotSeen, format!("The replicas were not compared to the end: {reason}"));
         }
@@ -197,8 +198,14 @@ impl<'a> Pass<'a> {
     async fn compare_window(&mut self, window: &Range<Offset>) -> Result<(), String> {
         let parties: Vec<Party> = self.brokers.iter().copied().map(Party::Replica).collect();
         let (place, is_compacted) = (self.partition.place(), self.partition.config().cleanup_policy.compact);
-        let comparison =
-            Comparison { place, parties: &parties, offsets: window.clone(), is_compacted, urgency: self.urgency };
+        let comparison = Comparison {
+            place,
+            parties: &parties,
+            offsets: window.clone(),
+            is_compacted,
+            skips_replaced: false,
+            urgency: self.urgency,
+        };
         for healings in 0.. {
             let (verdict, mut findings, jobs) = match self.scrubber.compare(&comparison).await? {
                 Outcome::Equal => break,
@@ -280,8 +287,22 @@ impl<'a> Pass<'a> {
         has_changed
     }
 
-    /// A follower that has lost its oldest segments would take them from all replicas once it leads. Only time is a retention
-    /// that the leader can rule out.
+    /// The comparison begins at the highest log start, so it would miss the loss of the oldest segments.
+    async fn heal_heads(&mut self) {
+        for broker in self.brokers.clone() {
+            let status = self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await;
+            if status.is_ok_and(|status| status.lost_from.is_some()) {
+                let mut findings = Vec::new();
+                self.heal(vec![(broker, Job::Heal)], &mut findings).await;
+                for finding in findings {
+                    self.find(Verdict::Damaged, format!("Broker {broker} has lost its oldest segments. {finding}"));
+                }
+            }
+        }
+    }
+
+    /// A follower may lack its oldest records without knowing it, and would take them from all replicas once it leads. Only time
+    /// is a retention that the leader can rule out.
     async fn check_starts(&mut self) {
         let (config, leader) = (self.partition.config(), self.scrubber.node.id);
         if config.remote_storage_enable || config.retention_bytes >= 0 || self.partition.reader().is_compacted() {
@@ -296,7 +317,7 @@ impl<'a> Pass<'a> {
             };
             let (start, reader) = (status.log_start_offset, self.partition.reader());
             let kept = || crate::env::blocking(|| reader.offset_for_timestamp(unexpired, start)).ok().flatten();
-            if start > reader.log_start_offset() && kept().is_some() {
+            if status.lost_from.is_none() && start > reader.log_start_offset() && kept().is_some() {
                 let lost = describe(std::slice::from_ref(&(reader.log_start_offset()..start)));
                 let cure = "Stop it, move the partition's directory away, and start it before it leads";
                 self.find(

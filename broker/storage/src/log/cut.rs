@@ -82,18 +82,14 @@ impl Log {
     /// # Errors
     /// Those of the disk.
     pub fn increment_log_start_offset(&mut self, offset: Offset, _: Reason) -> Result<(), StorageError> {
-        if offset <= self.log_start_offset {
+        if offset <= self.lost_from.unwrap_or(self.log_start_offset) {
             return Ok(());
         }
-        self.log_start_offset = offset;
-        self.producers.on_high_watermark(offset);
-        let epochs_changed = Arc::make_mut(&mut self.leader_epochs).truncate_from_start(offset);
-        self.publish();
-        self.check_online()?;
-        if epochs_changed {
-            self.write_leader_epochs_when_there_is_room()?;
+        if offset > self.log_start_offset {
+            self.log_start_offset = offset;
+            self.producers.on_high_watermark(offset);
         }
-        Ok(())
+        self.give_up_below(offset)
     }
 
     /// Apply retention: what is to go is renamed and no longer read; the caller executes the deletion at its time.
@@ -138,6 +134,9 @@ impl Log {
         self.check_online()?;
         if self.segments.iter().all(|segment| segment.size() == 0) {
             self.keep_last_epoch()?;
+        } else {
+            let synced = self.sync_first_epoch();
+            synced.or_else(|error| if error.is_out_of_descriptors() { Ok(()) } else { Err(self.broken(error)) })?;
         }
         // Oldest first, each name on stable storage before the next one: what a crash in between leaves has no hole.
         for (index, segment) in removed.iter().enumerate() {
@@ -315,6 +314,7 @@ impl Log {
         self.first_dirty_offset = self.first_dirty_offset.map(|dirty| dirty.min(end));
         self.reader.publish(|view| view.keys_end = view.keys_end.min(end));
         self.log_start_offset = self.log_start_offset.min(end);
+        self.lost_from = self.lost_from.filter(|_| self.log_start_offset < end);
         self.high_watermark = if planted::is(Bug::ForgetHighWatermark) { 0 } else { self.high_watermark.min(end) };
         while let Some(&offset) = self.snapshots.last().filter(|offset| **offset > end) {
             self.remove_snapshot(offset)?;
@@ -401,7 +401,7 @@ impl Log {
             self.snapshots.insert(offset);
         }
         self.segments = Arc::from([Arc::new(Segment::create(&self.place, offset, now)?)]);
-        self.log_start_offset = offset;
+        (self.log_start_offset, self.lost_from) = (offset, None);
         self.log_end_offset = offset;
         self.recovery_point = self.recovery_point.min(offset);
         Arc::make_mut(&mut self.leader_epochs).clear();

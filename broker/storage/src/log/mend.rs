@@ -50,7 +50,10 @@ impl Log {
         };
         let is_current =
             !self.is_offline && !self.reader.was_cut_since(mending.cuts) && mending.aborts.unended.iter().all(is_open);
-        let Some(first) = self.position_of(mending.old()).filter(|_| is_current) else {
+        let (offsets, is_head) = (mending.mended().offsets.clone(), mending.old().is_empty());
+        let is_lost = self.lost_from.is_some_and(|from| from <= offsets.start) && self.log_start_offset == offsets.end;
+        let first = if is_head { is_lost.then_some(0) } else { self.position_of(mending.old()) };
+        let Some(first) = first.filter(|_| is_current) else {
             mending.abandon();
             return Ok(Replacement::Outdated);
         };
@@ -69,6 +72,11 @@ impl Log {
         let new = std::mem::take(&mut mending.new);
         let replacement = self.swap_in(&new, first, mending.old(), Reason::Healed);
         self.reader.note_cut();
+        if replacement.is_ok() && is_head {
+            self.log_start_offset = offsets.start;
+            self.lost_from = self.lost_from.filter(|from| *from < offsets.start);
+            self.publish();
+        }
         if replacement.is_ok() && outdated.end == Offset::MAX {
             // If another segment is damaged, the producer state stays as it is. The mending of that segment rebuilds it,
             // and so does a start without a snapshot.

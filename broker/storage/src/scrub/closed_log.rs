@@ -55,6 +55,7 @@ impl ClosedLog {
             active_bytes: last.size(),
             size_in_bytes: segments.iter().map(|segment| segment.size()).sum(),
             log_start_offset: self.log_start_offset.max(first.base_offset()),
+            lost_from: None,
             log_end_offset: self.log_end_offset.unwrap_or(last.base_offset().saturating_add(1 << 31)),
             first_unstable_offset: None,
             first_dirty_offset: None,

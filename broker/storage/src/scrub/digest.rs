@@ -3,6 +3,7 @@
 //! The range is divided into buckets of offsets. A bucket's sum adds keyed hashes, so it does not depend on where segments roll,
 //! and the buckets that differ say where to look. The key is new for each question: nobody can make two logs look alike.
 
+use std::collections::BTreeSet;
 use std::hash::Hasher as _;
 use std::ops::Range;
 
@@ -20,6 +21,8 @@ use crate::view::LogReader;
 const BUCKETS_MAX: u64 = 256;
 /// The most segments with damage, and with gaps, that one digest names.
 const FINDINGS_MAX: usize = 100;
+/// The most keys that one digest lists.
+const LISTED_KEYS_MAX: usize = 250_000;
 
 /// What is summed up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +38,8 @@ pub enum Method {
         /// Whether a key may also repeat in the part that counts as compacted. That takes more memory, or more passes.
         is_thorough: bool,
     },
+    /// Sums up nothing, but lists the keys of the committed records.
+    Keys,
 }
 
 /// What every replica is asked in one comparison.
@@ -59,6 +64,8 @@ pub struct Digest {
     pub gaps: Vec<Offset>,
     /// Whether a batch lacks records for some of its offsets, as after compaction.
     pub is_thinned: bool,
+    /// For [`Method::Keys`]: the hash of each key.
+    pub keys: BTreeSet<u64>,
 }
 
 impl Question {
@@ -110,6 +117,20 @@ impl LogReader {
     /// # Errors
     /// [`ScrubError`]. It is `Changed` if the log lacks a part of the range, or was compacted beyond it.
     pub fn digest(&self, question: &Question, keys_max: usize, pace: &mut Pace<'_>) -> Result<Digest, ScrubError> {
+        self.digest_without(question, &BTreeSet::new(), keys_max, pace)
+    }
+
+    /// As [`Self::digest`], but no key in `replaced` is live. Another log has [listed](Method::Keys) them with the same secret.
+    ///
+    /// # Errors
+    /// As [`Self::digest`].
+    pub fn digest_without(
+        &self,
+        question: &Question,
+        replaced: &BTreeSet<u64>,
+        keys_max: usize,
+        pace: &mut Pace<'_>,
+    ) -> Result<Digest, ScrubError> {
         let (mut walk, offsets) = (Walk::new(self), &question.offsets);
         let end = if let Method::LiveKeys { end, .. } = question.method { end } else { offsets.end };
         let first_base = walk.view.segments.first().map_or(0, |first| first.base_offset());
@@ -117,30 +138,32 @@ impl LogReader {
             return Err(ScrubError::Changed);
         }
 
-        let mut sums = vec![0; question.buckets()];
+        let (mut sums, mut keys) = (vec![0; question.buckets()], BTreeSet::new());
+        let live_keys = |unique_end, keyless_from| LiveKeys {
+            offsets: offsets.start..end,
+            unique_end,
+            keyless_from,
+            keys_max,
+            replaced,
+            secret: question.secret,
+        };
         let mut add = |offset, hash| question.add(&mut sums, offset, hash);
         match question.method {
             Method::Batches => walk.run(offsets, pace, &mut |scanned| {
                 add(scanned.header.last_offset(), question.hash(scanned));
                 Ok(())
             })?,
-            Method::LiveKeys { .. } if walk.view.keys_end > end => return Err(ScrubError::Changed),
+            _ if walk.view.keys_end > end => return Err(ScrubError::Changed),
             Method::LiveKeys { keyless_from, is_thorough, .. } => {
                 let unique_end = walk.view.first_dirty_offset.filter(|_| !is_thorough).unwrap_or(0);
-                let keys = LiveKeys {
-                    offsets: offsets.start..end,
-                    unique_end,
-                    keyless_from,
-                    keys_max,
-                    secret: question.secret,
-                };
-                keys.find(&mut walk, pace, &mut add)?;
+                live_keys(unique_end, keyless_from).find(&mut walk, pace, &mut add)?;
             }
+            Method::Keys => keys = live_keys(0, Offset::MAX).list(&mut walk, LISTED_KEYS_MAX, pace)?,
         }
 
         let (gaps, is_thinned) = (walk.gaps.values().rev().take(FINDINGS_MAX).copied().collect(), walk.is_thinned);
         let mut damage = walk.finish()?;
         damage.truncate(FINDINGS_MAX);
-        Ok(Digest { sums, damage, gaps, is_thinned })
+        Ok(Digest { sums, damage, gaps, is_thinned, keys })
     }
 }

@@ -11,7 +11,7 @@ pub enum ScrubError {
     /// A truncation, retention or compaction has changed the log.
     #[error("the log has changed meanwhile")]
     Changed,
-    /// The batches of another replica do not fit into this log.
+    /// The batches of another replica do not fit into this log, or an answer would be too large.
     #[error("{0}")]
     Unfit(String),
     /// The disk refuses, or records cannot be decoded.

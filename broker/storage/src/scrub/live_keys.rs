@@ -3,7 +3,7 @@
 //! Only the keys of the part that is not compacted are held. If they do not fit, they are divided by their hashes, and each
 //! class takes another pass.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hasher as _;
 use std::ops::Range;
 
@@ -14,12 +14,14 @@ use super::error::ScrubError;
 use super::walk::Walk;
 use crate::compaction::{Pace, each_record};
 
-pub(super) struct LiveKeys {
+pub(super) struct LiveKeys<'a> {
     pub(super) offsets: Range<Offset>,
     /// No key repeats below this offset.
     pub(super) unique_end: Offset,
     pub(super) keyless_from: Offset,
     pub(super) keys_max: usize,
+    /// Later records in another log have these keys, so they do not count.
+    pub(super) replaced: &'a BTreeSet<u64>,
     pub(super) secret: [u64; 2],
 }
 
@@ -56,7 +58,7 @@ struct Record {
 /// The first offset of each aborted transaction, by its producer and its marker.
 type Aborted = BTreeMap<(ProducerId, Offset), Offset>;
 
-impl LiveKeys {
+impl LiveKeys<'_> {
     /// Calls `add` with the offset and the hash of each live record, in any order.
     pub(super) fn find(
         &self,
@@ -64,15 +66,7 @@ impl LiveKeys {
         pace: &mut Pace<'_>,
         add: &mut dyn FnMut(Offset, u64),
     ) -> Result<(), ScrubError> {
-        let Range { start, end } = self.offsets;
-        walk.pin(&self.offsets)?;
-        // The walk reports a `.txnindex` that cannot be read.
-        let aborted = walk.view.aborted_transactions(start, end).or_else(|error| {
-            walk.run(&self.offsets, pace, &mut |_| Ok(()))?;
-            if walk.has_found_damage() { Ok(Vec::new()) } else { Err(ScrubError::from(error)) }
-        })?;
-        let aborted: Aborted = aborted.iter().map(|it| ((it.producer_id, it.last_offset), it.first_offset)).collect();
-
+        let (Range { start, end }, aborted) = (self.offsets.clone(), self.begin(walk, pace)?);
         let (unique_end, mut classes) = (self.unique_end.min(end).max(start), vec![Class::ALL]);
         while let Some(mut class) = classes.pop().filter(|_| !walk.has_found_damage()) {
             let is_first = class == Class::ALL;
@@ -100,6 +94,34 @@ impl LiveKeys {
         Ok(())
     }
 
+    /// The hashes of the keys of all committed records, also of tombstones. It fails if there are more than `max`.
+    pub(super) fn list(
+        &self,
+        walk: &mut Walk<'_>,
+        max: usize,
+        pace: &mut Pace<'_>,
+    ) -> Result<BTreeSet<u64>, ScrubError> {
+        let (aborted, mut keys) = (self.begin(walk, pace)?, BTreeSet::new());
+        self.each(walk, &self.offsets, &aborted, pace, &mut |record| {
+            if keys.len() <= max {
+                keys.extend(record.key.map(|key| key.0));
+            }
+        })?;
+        if keys.len() > max { Err(ScrubError::Unfit(format!("more than {max} keys have changed"))) } else { Ok(keys) }
+    }
+
+    /// Opens the files, and returns the aborted transactions.
+    fn begin(&self, walk: &mut Walk<'_>, pace: &mut Pace<'_>) -> Result<Aborted, ScrubError> {
+        let Range { start, end } = self.offsets;
+        walk.pin(&self.offsets)?;
+        // The walk reports a `.txnindex` that cannot be read.
+        let aborted = walk.view.aborted_transactions(start, end).or_else(|error| {
+            walk.run(&self.offsets, pace, &mut |_| Ok(()))?;
+            if walk.has_found_damage() { Ok(Vec::new()) } else { Err(ScrubError::from(error)) }
+        })?;
+        Ok(aborted.iter().map(|it| ((it.producer_id, it.last_offset), it.first_offset)).collect())
+    }
+
     fn each(
         &self,
         walk: &mut Walk<'_>,
@@ -118,7 +140,10 @@ impl LiveKeys {
             }
             each_record(scanned, |offset, key, value| {
                 if offsets.contains(&offset) && (key.is_some() || offset >= self.keyless_from) {
-                    visit(self.record(offset, key, value));
+                    let record = self.record(offset, key, value);
+                    if record.key.is_none_or(|key| !self.replaced.contains(&key.0)) {
+                        visit(record);
+                    }
                 }
             })
         })

@@ -29,7 +29,7 @@ use crate::error::DiskError;
 use crate::log_config::LogConfig;
 use crate::repair::empty_batch;
 use crate::scan::headers;
-use crate::segment::{Segment, WIDE_GAP};
+use crate::segment::{Segment, SegmentFiles, WIDE_GAP};
 use crate::validate::check_replicated;
 use crate::view::{Cuts, LogReader, View};
 pub(crate) use aborts::Aborts;
@@ -48,6 +48,8 @@ pub enum Aim {
     Gaps(Offset),
     /// All batches of the segments that hold these offsets. The old ones are set aside.
     Replace(Range<Offset>),
+    /// The [lost](LogReader::lost_from) batches from this offset up to the first segment.
+    Head(Offset),
 }
 
 #[derive(Debug)]
@@ -107,8 +109,17 @@ impl Mending {
         now: Timestamp,
         pace: &mut Pace<'_>,
     ) -> Result<Self, ScrubError> {
-        let (cuts, view) = (reader.cuts(), reader.view());
+        let (cuts, mut view) = (reader.cuts(), reader.view());
         let Range { start, end } = aim.offsets();
+        if aim == Aim::Head(start) {
+            if view.lost_from.is_none_or(|from| !(from..view.log_start_offset).contains(&start)) {
+                return Err(ScrubError::Changed);
+            }
+            // A segment without files stands for the lost ones.
+            let lost = Segment::existing(view.segments[0].place(), start, &SegmentFiles::default(), now);
+            view.segments = std::iter::once(Arc::new(lost)).chain(view.segments.iter().cloned()).collect();
+            view.log_start_offset = start;
+        }
         let replaced = view.segment_of(start)..view.segment_of(end - 1) + 1;
         let offsets = view.segments[replaced.start].base_offset()..view.end_of(replaced.end - 1);
         if end <= offsets.start || (view.is_active(replaced.end - 1) && !matches!(aim, Aim::Refused(..))) {
@@ -118,7 +129,7 @@ impl Mending {
         let mut survey = Survey::new(&view, replaced.start)?;
         survey.splits_at_gaps = matches!(aim, Aim::Gaps(_));
         let (steps, bad_bytes) = match aim {
-            Aim::Replace(_) => (VecDeque::from([Step::Lost(offsets.clone())]), Vec::new()),
+            Aim::Replace(_) | Aim::Head(_) => (VecDeque::from([Step::Lost(offsets.clone())]), Vec::new()),
             // In a compacted log, a start would accept the hole behind a closed segment that ends early.
             Aim::Refused(_, recovery_point) if !view.may_have_holes || view.is_active(replaced.start) => {
                 steps(&survey, survey.runs(0..survey.size, pace)?, recovery_point)
@@ -340,8 +351,9 @@ impl Mending {
         _ = Segment::remove_all_cleaned(&self.new);
     }
 
+    /// The segments that it replaces. The head of a log replaces none.
     pub(crate) fn old(&self) -> &[Arc<Segment>] {
-        &self.view.segments[self.replaced.clone()]
+        if matches!(self.aim, Aim::Head(_)) { &[] } else { &self.view.segments[self.replaced.clone()] }
     }
 }
 
@@ -349,7 +361,9 @@ impl Aim {
     /// Offsets in the segments that it replaces.
     pub fn offsets(&self) -> Range<Offset> {
         match self {
-            Aim::Damage(offset) | Aim::Refused(offset, _) | Aim::Gaps(offset) => *offset..offset.saturating_add(1),
+            Aim::Damage(offset) | Aim::Refused(offset, _) | Aim::Gaps(offset) | Aim::Head(offset) => {
+                *offset..offset.saturating_add(1)
+            }
             Aim::Replace(offsets) => offsets.start..offsets.end.max(offsets.start.saturating_add(1)),
         }
     }

@@ -47,7 +47,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let names = Some(&names[..]).filter(|names| !names.is_empty());
     let mut requests = Vec::new();
     for (topic, found) in client.operation("describeTopics", async |client| client.topics(names, false).await).await? {
-        let found = found.map_err(|error| End::failed(format!("{topic}: {}", error.message)))?;
+        let found = found.map_err(|error| End::failed(format!("Topic {topic} cannot be verified. {}", error.message)))?;
         for (partition, leader) in (0..).zip(found.leaders).filter(|(index, _)| only.is_none_or(|only| only == *index)) {
             requests.push((Request { id: rand::random(), topic: topic.clone(), partition, prefer }, leader.map(|it| it.node)));
         }

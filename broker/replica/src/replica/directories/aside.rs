@@ -58,14 +58,24 @@ impl Directories {
     }
 
     /// Renames a log that a reassignment must not delete to `-stray`, and notes the reason there.
-    pub(crate) fn keep_unproven(&self, log_dir: usize, path: &Path, partition: &TopicPartition, reason: &str) {
+    pub(crate) fn keep_unproven(
+        &self,
+        log_dir: usize,
+        path: &Path,
+        partition: &TopicPartition,
+        reason: &str,
+        is_alarm: bool,
+    ) {
         // Without room for the note, the reason is only in the log of the broker.
         _ = self.with(log_dir, |dir| aside::note_reason(&**dir.disk(), path, reason));
         if let Some(path) = self.rename_to_stray(log_dir, path, partition) {
-            tracing::error!(
-                target: "kafka.log.LogManager",
-                "The old log of {partition} is kept as {} after its reassignment: {reason}", path.display()
-            );
+            let line =
+                format!("The old log of {partition} is kept as {} after its reassignment: {reason}", path.display());
+            if is_alarm {
+                tracing::error!(target: "kafka.log.LogManager", "{line}");
+            } else {
+                tracing::warn!(target: "kafka.log.LogManager", "{line}");
+            }
         }
     }
 

@@ -37,7 +37,7 @@ impl Directories {
             });
 
         let log_starts = self.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
-            Some(partition.reader().log_start_offset()).filter(|offset| *offset > 0)
+            Some(partition.reader().deleted_end()).filter(|offset| *offset > 0)
         });
         let cleaned = self.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, partitions, |partition| {
             partition.reader().first_dirty_offset()

@@ -91,14 +91,21 @@ impl Partition {
     ) -> Result<Fetched, PartitionError> {
         let published = self.published();
         published.check_leader(fetch.leader_epoch)?;
+        let nothing = || Fetched { log_start_offset: self.start_for(fetch), ..self.nothing_fetched(&published) };
         if max_bytes == 0 && !min_one_batch {
-            return Ok(self.nothing_fetched(&published));
+            return Ok(nothing());
         }
 
         let cuts = self.reader.cuts();
         let plan = self.seek(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
         let gap_end = if plan.first_batch_offset > fetch.fetch_offset { plan.first_batch_offset } else { 0 };
-        Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
+        Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..nothing() })
+    }
+
+    /// The log start that a follower is told. It keeps the records that this log has lost, if the logs have a common record.
+    pub(crate) fn start_for(&self, fetch: &FollowerFetch) -> Offset {
+        let start = self.reader.log_start_offset();
+        if fetch.fetch_offset > start { self.reader.deleted_end() } else { start }
     }
 
     /// Time has passed: followers that fell behind leave the in-sync replicas.

@@ -82,7 +82,8 @@ impl Scrubber {
             offsets.end - 1
         );
         tracing::warn!(target: TARGET, "{sentence}");
-        let log_dir = matches!(aim, Aim::Damage(_) | Aim::Refused(..)).then(|| directory.path.display().to_string());
+        let log_dir = matches!(aim, Aim::Damage(_) | Aim::Refused(..) | Aim::Head(_))
+            .then(|| directory.path.display().to_string());
         let (time_ms, topic) = (self.node.now(), name.topic.to_string());
         self.damage().note_repair(Repair { time_ms, topic, partition: name.partition, offsets, log_dir, reason });
         Ok(Some(sentence))

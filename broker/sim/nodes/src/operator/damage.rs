@@ -23,7 +23,8 @@ impl Operator {
         if !self.cluster.world.is_strict() {
             return;
         }
-        match rand::random_range(0..4) {
+        match rand::random_range(0..5) {
+            2 if !self.cluster.world.has(Kind::Tiering) => self.lose_head(id).await,
             0 => self.lose_batches(id).await,
             1 if self.cluster.world.has(Kind::Tiering) => self.lose_chunk().await,
             _ => self.spoil_bytes(id).await,
@@ -67,7 +68,7 @@ impl Operator {
         }
     }
 
-    /// Removes a segment, or leaves a hole in one that has sound files. The loss of the first segment would look like retention.
+    /// Removes a segment, or leaves a hole in one that has sound files.
     async fn lose_batches(&self, id: i32) {
         let (disk, index) = (self.cluster.machine(id).disk(), rand::random_range(0..produce::PARTITIONS));
         let closed = self.closed_segments(id, produce::TOPIC, index);
@@ -94,6 +95,36 @@ impl Operator {
             log.first().is_some_and(|first| first.offset < lost) && log.iter().all(|batch| batch.offset != lost)
         };
         while has_hole() {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Removes the first segment while its node is down. The loss must not spread, also if this replica then leads.
+    async fn lose_head(&self, id: i32) {
+        let (disk, index) = (self.cluster.machine(id).disk(), rand::random_range(0..produce::PARTITIONS));
+        let Some(path) = self.closed_segments(id, produce::TOPIC, index).into_iter().next() else { return };
+        let down = self.take_down(&[id]).await;
+        let segments = files::segments(&disk, produce::TOPIC, index);
+        // The second segment is closed too, so the log keeps records.
+        let [(_, first), (end, _), _, ..] = &segments[..] else { return };
+        if *first != path {
+            return;
+        }
+        tracing::info!("DISK of node {id} loses {}", path.display());
+        volume::remove(&disk, &path);
+        drop(down);
+
+        let start_on = |id| Some(self.cluster.replica(id, produce::TOPIC, index)?.reader().log_start_offset());
+        let lacks_head = || {
+            let Some(partition) =
+                self.cluster.image().and_then(|it| it.topics.partition(produce::TOPIC, index).cloned())
+            else {
+                return true;
+            };
+            let is_elsewhere = partition.replicas.iter().any(|other| start_on(*other).is_none_or(|start| start < *end));
+            partition.replicas.contains(&id) && is_elsewhere && start_on(id).is_none_or(|start| start == *end)
+        };
+        while lacks_head() {
             sleep(LOOK_AGAIN).await;
         }
     }

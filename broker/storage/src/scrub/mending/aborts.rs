@@ -52,7 +52,9 @@ impl Aborts {
             replay(earlier, 0, offsets.start, |header, marker| transactions.on_batch(header, marker))?;
             transactions
         } else {
-            let open = open_in(&reader.producers_at(offsets.start)?).unwrap_or_default();
+            // The snapshot of the first segment says nothing about the offsets before it.
+            let is_head = offsets.start < view.segments[0].base_offset();
+            let open = if is_head { None } else { open_in(&reader.producers_at(offsets.start)?) }.unwrap_or_default();
             OpenTransactions::new(open, view.stop_offset.filter(|stop_offset| *stop_offset > offsets.start))
         };
         for segment in new {
