@@ -76,8 +76,13 @@ fn judge_aside(brokers: &[(i32, Activity)]) -> Vec<Finding> {
     let mut seen = Observations::default();
     for (id, activity) in brokers {
         for Aside { log_dir, count, bytes } in &activity.aside {
-            let size = size(i64::try_from(*bytes).unwrap_or(i64::MAX));
-            seen.add(&kinds::RECORDS_ASIDE, format!("{log_dir} on broker {id} has {count} with {size}"), []);
+            let size = if *bytes < 1 << 20 {
+                format!("{bytes} bytes")
+            } else {
+                size(i64::try_from(*bytes).unwrap_or(i64::MAX))
+            };
+            let items = if *count == 1 { "item" } else { "items" };
+            seen.add(&kinds::RECORDS_ASIDE, format!("{log_dir} on broker {id} has {count} {items} with {size}"), []);
         }
     }
     seen.findings()

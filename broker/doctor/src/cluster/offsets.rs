@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use milena_client::{
     Client, Error, GroupKind, ListedOffset, TopicPartition,
     groups::{self, Positions},
+    lag::Standing,
     timestamp,
 };
 
@@ -14,9 +15,8 @@ use crate::{
     report::{Observations, Report, tool, word},
 };
 
-/// The protocol types of groups that commit offsets. A group without members may have an empty type. Share groups
-/// commit none: the broker moves their start offset with the log start offset.
-const PROTOCOLS: [&str; 3] = ["", "consumer", "streams"];
+/// The protocol types of groups that have offsets. A group without members may have an empty type.
+const PROTOCOLS: [&str; 4] = ["", "consumer", "streams", "share"];
 
 type Listed = BTreeMap<TopicPartition, ListedOffset>;
 
@@ -28,7 +28,7 @@ pub(super) struct Offsets {
     pub(super) ends: Listed,
 }
 
-/// A group that commits offsets.
+/// A group with its committed offsets, or a share group with its start offsets.
 #[derive(Debug)]
 pub(super) struct Committer {
     pub(super) id: String,
@@ -54,6 +54,7 @@ async fn examine_groups(
     layout.require_all_brokers()?;
     let mut groups = groups::list(client, &[], &[]).await?;
     groups.retain(|group| PROTOCOLS.contains(&&*group.protocol_type));
+    groups.retain(|group| GroupKind::of(group) != GroupKind::Share || &*group.group_state == "Stable");
     if groups.is_empty() {
         return Ok(Offsets::default());
     }
@@ -64,8 +65,8 @@ async fn examine_groups(
     let mut all = Vec::new();
     for group in &groups {
         let (id, kind, state) = (group.group_id.to_string(), GroupKind::of(group), group.group_state.to_string());
-        match groups::committed(client, &id).await {
-            Ok(committed) => all.push(Committer { id, kind, state, committed }),
+        match Box::pin(Standing::read(client, kind, &id)).await {
+            Ok(Standing { positions: committed, .. }) => all.push(Committer { id, kind, state, committed }),
             Err(error) => gaps.push(format!("group {id}: {error}")),
         }
     }
@@ -75,7 +76,8 @@ async fn examine_groups(
     let failed =
         starts.iter().chain(ends.iter().filter(|(partition, _)| starts.get(partition).is_some_and(Result::is_ok)));
     gaps.extend(failed.filter_map(|(partition, offset)| Some(format!("{partition}: {}", offset.as_ref().err()?))));
-    for Committer { id, kind, committed, .. } in &all {
+    // The broker moves the start offset of a share group with the log start offset.
+    for Committer { id, kind, committed, .. } in all.iter().filter(|group| group.kind != GroupKind::Share) {
         judge(seen, *kind, id, committed, &starts, &ends);
     }
     Ok(Offsets { groups: all, starts, ends })

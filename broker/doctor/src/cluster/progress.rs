@@ -11,6 +11,7 @@ use milena_client::{
     Client, Error, GroupKind, TopicPartition,
     activity::{Activity, GroupPast},
     groups::{self, Group},
+    lag::Standing,
     transactions::{self, Filter},
 };
 use tokio::time::{Instant, sleep};
@@ -54,6 +55,8 @@ struct Waiting {
 struct Suspect<'a> {
     group: &'a Committer,
     waiting: Vec<Waiting>,
+    /// The lag of a share group at the last look. It falls if records behind the start offset are finished.
+    share_lag: Option<i64>,
 }
 
 pub(super) async fn examine(
@@ -106,7 +109,7 @@ pub(super) async fn examine(
             }
         }
         if has_members {
-            suspects.push(Suspect { group, waiting });
+            suspects.push(Suspect { group, waiting, share_lag: None });
         } else {
             for waiting in &waiting {
                 seen.add(&kinds::GROUP_ABANDONED, evidence(group, waiting, now), []);
@@ -115,7 +118,7 @@ pub(super) async fn examine(
     }
 
     watch(client, &mut suspects, scope).await?;
-    for Suspect { group, waiting } in &suspects {
+    for Suspect { group, waiting, .. } in &suspects {
         for waiting in waiting {
             judge(client, &mut seen, group, waiting, now).await;
         }
@@ -171,9 +174,14 @@ async fn watch(client: &mut Client, suspects: &mut Vec<Suspect<'_>>, scope: &Sco
         (scope.on_step)(&format!("Watching group {} for {} s more", first.group.id.escape_debug(), left.as_secs()));
         sleep(LOOK_EVERY).await;
 
-        for Suspect { group, waiting } in &mut *suspects {
-            let committed = groups::committed(client, &group.id).await?;
-            let has_moved = |it: &&Waiting| committed.get(&it.partition).map(|now| now.offset) != it.committed;
+        for Suspect { group, waiting, share_lag } in &mut *suspects {
+            let standing = Box::pin(Standing::read(client, group.kind, &group.id)).await?;
+            let lag = standing.total_lag(&BTreeMap::new());
+            let has_finished_some =
+                lag.zip(std::mem::replace(share_lag, lag)).is_some_and(|(now, before)| now < before);
+            let has_moved = |it: &&Waiting| {
+                has_finished_some || standing.positions.get(&it.partition).map(|now| now.offset) != it.committed
+            };
             let advancing: Vec<_> = waiting.iter().filter(has_moved).map(|it| it.owner.clone()).collect();
             waiting.retain(|it| !advancing.contains(&it.owner));
         }

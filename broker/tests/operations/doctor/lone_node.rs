@@ -28,12 +28,17 @@ pub(crate) fn produce(nodes: &Nodes, topic: &str, producer_id: Option<i64>, age_
         batch = batch.producer(id, 0, 0).transactional(true);
     }
     batch.append(Timestamp::now().as_millisecond() - age_minutes * 60_000, None, Some(b"order"), []);
+    assert_eq!(send(nodes, topic, batch, producer_id.is_some()), 0);
+}
+
+/// Returns the error code of a Produce request with this batch.
+pub(crate) fn send(nodes: &Nodes, topic: &str, batch: BatchBuilder, is_transactional: bool) -> i16 {
     let partition = PartitionProduceData::default().with_records(Some(batch.build().expect("a batch").freeze()));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
     let request = ProduceRequest::default()
         .with_acks(-1)
         .with_timeout_ms(30_000)
-        .with_transactional_id(producer_id.map(|_| text("lost").into()))
+        .with_transactional_id(is_transactional.then(|| text("lost").into()))
         .with_topic_data(vec![topic]);
 
     let mut frame = Vec::new();
@@ -45,7 +50,7 @@ pub(crate) fn produce(nodes: &Nodes, topic: &str, producer_id: Option<i64>, age_
     });
 
     let answer = ProduceResponse::decode(&mut answer.expect("an answer").slice(4..), PRODUCE_VERSION);
-    assert_eq!(answer.expect("a Produce answer").responses[0].partition_responses[0].error_code, 0);
+    answer.expect("a Produce answer").responses[0].partition_responses[0].error_code
 }
 
 #[test]

@@ -1,19 +1,27 @@
 //! What users notice: consumers that stand still, refused clients, and disks that do not last.
 
 use kafka_protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest, SyncGroupRequest,
+    HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
     join_group_request::JoinGroupRequestProtocol,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     sync_group_request::SyncGroupRequestAssignment,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 use milena_client::{Client, Coordinated, To, text, topic_name};
-use milena_test_nodes::{Nodes, run_line};
+use milena_protocol::records::BatchBuilder;
+use milena_test_nodes::{Nodes, run_line, until};
 use tokio::runtime::Runtime;
 
-use super::{assert_evidence, client, doctor, ids, lone_node::produce, until_findings};
+use super::{
+    assert_evidence, client, doctor, ids,
+    lone_node::{produce, send},
+    until_findings,
+};
 
-const SETTINGS: &str = "group.initial.rebalance.delay.ms=0\ntransaction.partition.verification.enable=false";
+const SETTINGS: &str = "group.initial.rebalance.delay.ms=0\ntransaction.partition.verification.enable=false
+    share.coordinator.state.topic.num.partitions=1
+    share.coordinator.state.topic.replication.factor=1
+    share.coordinator.state.topic.min.isr=1";
 
 /// The only member of the group `shop`. It has `orders-0`.
 struct Member {
@@ -156,6 +164,36 @@ fn a_refused_producer_is_named_with_its_topic_and_the_limit() {
         "producer-refused",
         "MESSAGE_TOO_LARGE for topic small: the batch has 361 bytes, and max.message.bytes is 100",
     );
+}
+
+#[test]
+fn a_producer_that_another_one_has_fenced_is_named() {
+    let (nodes, words) = with_orders();
+    for (epoch, code) in [(1, 0), (0, 47)] {
+        let mut batch = BatchBuilder::new().producer(7, epoch, 0);
+        batch.append(jiff::Timestamp::now().as_millisecond(), None, Some(b"order"), []);
+        assert_eq!(send(&nodes, "orders", batch, false), code);
+    }
+    let diagnosis = until_findings(&words, &["producer-refused"]);
+    assert_evidence(&diagnosis, "producer-refused", "INVALID_PRODUCER_EPOCH for topic orders");
+}
+
+#[test]
+fn a_share_group_whose_member_takes_nothing_stands_still() {
+    let (nodes, words) = with_orders();
+    (0..3).for_each(|_| produce(&nodes, "orders", None, 10));
+    nodes.run("share-groups --reset-offsets --group shop --topic orders --to-earliest --execute");
+    let mut member = Member::connect(&nodes);
+    let join = ShareGroupHeartbeatRequest::default().with_group_id(text("shop").into()).with_member_id(text("idle"));
+    let join = join.with_subscribed_topic_names(Some(vec![topic_name("orders")]));
+    let mut stay = || until("the member has joined", || (member.ask(join.clone()).error_code == 0).then_some(()));
+    stay();
+    let diagnosis = until_findings(&words, &["group-stalled"]);
+    assert_evidence(&diagnosis, "group-stalled", "group shop stands at offset 0 of orders-0 with a lag of 3");
+
+    nodes.run("console-share-consumer --group shop --topic orders --max-messages 3");
+    stay();
+    until_findings(&words, &[]);
 }
 
 #[test]
