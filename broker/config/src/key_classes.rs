@@ -331,7 +331,13 @@ pub(super) fn is_known(name: &str) -> bool {
         || SPOKEN_FOR.contains(&name)
         || OF_MONITORING.contains(&name)
         || is_listener_limit(name)
-        || ["console.schema.registry.", "console.basic.auth.", "console.bearer.auth."]
-            .iter()
-            .any(|start| name.starts_with(start))
+        || [
+            "console.schema.registry.",
+            "console.basic.auth.",
+            "console.bearer.auth.",
+            "console.oidc.",
+            "console.connect.",
+        ]
+        .iter()
+        .any(|start| name.starts_with(start))
 }

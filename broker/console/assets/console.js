@@ -1,6 +1,8 @@
 // Refreshes pages, opens actions in a dialog, and follows the live tail. Links and forms work without it.
 // All markup comes from the console, which has escaped it.
 
+import { adapt, moveFocus, toggleLocalTime } from "./reading.js";
+
 const REFRESH_MS = 5000;
 const TAIL_MS = 1000;
 const TYPING_MS = 200;
@@ -13,7 +15,7 @@ const dialog = document.querySelector("dialog");
 const pause = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
 /** @param {Response} response */
-const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
+const parse = async (response) => adapt(new DOMParser().parseFromString(await response.text(), "text/html"));
 
 /**
  * Fetches a page. Returns null if the console does not answer. Reloads to show the login if the session has ended.
@@ -142,6 +144,22 @@ async function showMore(link) {
   link.textContent = "More";
 }
 
+/**
+ * Copies a whole key or value. Browsers offer no clipboard without HTTPS, so there it only selects the preview.
+ * @param {HTMLElement} button
+ */
+async function copyPart(button) {
+  const response = navigator.clipboard && (await load(button.dataset.copyFrom ?? ""));
+  if (response?.ok) {
+    await navigator.clipboard.writeText(await response.text());
+    button.textContent = "Copied";
+    return;
+  }
+  let shown = button.closest("h3")?.nextElementSibling;
+  while (shown && !shown.matches(".payload")) shown = shown.nextElementSibling;
+  if (shown) getSelection()?.selectAllChildren(shown);
+}
+
 /** @param {HTMLElement} button */
 async function follow(button) {
   const rows = document.querySelector(".rows");
@@ -183,6 +201,18 @@ document.addEventListener("click", async (event) => {
     await showMore(target);
   } else if (target.matches("[data-tail]")) {
     target.ariaPressed = `${target.ariaPressed !== "true"}`;
+  } else if (target.matches("[data-by]")) {
+    const url = new URL(location.href);
+    url.searchParams.set("by", target.dataset.by ?? "");
+    url.searchParams.delete("page");
+    history.replaceState(null, "", url);
+    await refresh();
+  } else if (target.matches("[data-local]")) {
+    toggleLocalTime();
+  } else if (target.matches("[data-skip]")) {
+    moveFocus(1);
+  } else if (target.matches("[data-copy-from]")) {
+    await copyPart(target);
   } else if (target.matches("[data-copy]") && target.previousElementSibling) {
     // Browsers offer no clipboard without HTTPS. The command is selected so that the user can copy it.
     getSelection()?.selectAllChildren(target.previousElementSibling);
@@ -206,7 +236,9 @@ document.addEventListener("input", ({ target }) => {
     typing = setTimeout(() => preview(form), TYPING_MS);
   }
   if (form.matches("[data-filter]")) {
-    history.replaceState(null, "", `?${fieldsOf(form)}`);
+    const [fields, by] = [fieldsOf(form), new URLSearchParams(location.search).get("by")];
+    if (by && !(target instanceof Element && target.matches("[name=sort]"))) fields.set("by", by);
+    history.replaceState(null, "", `?${fields}`);
     typing = setTimeout(refresh, TYPING_MS);
   }
 });
@@ -221,7 +253,9 @@ document.addEventListener(
 );
 
 document.addEventListener("keydown", (event) => {
-  if (event.key !== "/" || document.activeElement?.matches("input, textarea, select")) return;
+  if (event.ctrlKey || event.metaKey || dialog?.open || document.activeElement?.matches("input, textarea, select")) return;
+  if (event.key === "j" || event.key === "k") moveFocus(event.key === "j" ? 1 : -1);
+  if (event.key !== "/") return;
   const box = main?.querySelector("[name=q]") ?? document.querySelector("[name=q]");
   if (!(box instanceof HTMLInputElement)) return;
   event.preventDefault();
@@ -237,6 +271,7 @@ if (here.searchParams.has("done")) {
   history.replaceState(null, "", here);
 }
 
+adapt(document);
 const [tail, more] = ["[data-tail]", ".rows:empty ~ .pager [data-more]"].map((part) => document.querySelector(part));
 if (tail instanceof HTMLElement) follow(tail);
 if (more instanceof HTMLElement) showMore(more);

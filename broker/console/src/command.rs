@@ -1,7 +1,6 @@
 //! `milena console`: runs the console as a separate process, for a cluster of Milena or Apache Kafka.
 
 use std::{
-    collections::BTreeMap,
     fs,
     io::{self, Write},
     path::{Path, PathBuf},
@@ -16,12 +15,13 @@ use milena_tls::Tls;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
-    Cluster, Console, DEFAULT_LISTENER, Schemas, has_credentials,
+    Cluster, Connect, Console, DEFAULT_LISTENER, Oidc, Schemas, has_credentials,
     policy::{Entry, Keys, Protection},
-    refusal, serve, sessions, start,
+    refusal, serve,
+    service::Properties,
+    sessions, start,
 };
 
-type Properties = BTreeMap<String, String>;
 type ReadProperties = fn(&[u8]) -> Result<Properties, String>;
 
 /// The options of `milena console`.
@@ -33,7 +33,7 @@ pub struct Arguments {
     /// A client's properties file. With credentials in it, the printed link contains a secret token
     #[arg(long, value_name = "file")]
     command_config: Option<PathBuf>,
-    /// Ask each user for a password. The file then has security.protocol and sasl.mechanism, and no credentials
+    /// Ask each user to log in. The file then has security.protocol and sasl.mechanism, and no credentials
     #[arg(long, requires = "command_config")]
     login: bool,
     /// As console.listener [default: port 9480 of 127.0.0.1, or a free one]
@@ -54,6 +54,9 @@ pub struct Arguments {
     /// The schema registry that decodes records. Its login goes into the file of --command-config
     #[arg(long, value_name = "url,…")]
     schema_registry_url: Option<String>,
+    /// The workers of one Kafka Connect cluster. Their login goes into the file of --command-config
+    #[arg(long, value_name = "url,…")]
+    connect_url: Option<String>,
 }
 
 /// Serves the console until SIGINT or SIGTERM. `read_properties` parses a properties file.
@@ -103,12 +106,14 @@ impl Arguments {
         let tls = tls.map(|settings| Arc::new(Tls::new(settings)));
 
         properties.extend(self.schema_registry_url.clone().map(|url| (registry::URL.to_owned(), url)));
-        let schemas = if properties.contains_key(registry::URL) {
-            let jvm = JvmOptions::of_tool().map_err(|error| refusal(error.to_string()))?;
-            Schemas::read(properties.clone(), &jvm).map_err(refusal)?
-        } else {
-            None
-        };
+        properties.extend(self.connect_url.clone().map(|url| ("connect.url".to_owned(), url)));
+        let names_server =
+            [registry::URL, "connect.url", "oidc.issuer"].iter().any(|key| properties.contains_key(*key));
+        let jvm = names_server.then(JvmOptions::of_tool).transpose().map_err(|error| refusal(error.to_string()))?;
+        let jvm = jvm.unwrap_or_default();
+        let schemas = Schemas::read(properties.clone(), &jvm).map_err(refusal)?;
+        let oidc = Oidc::read(&properties, &properties, &jvm).map_err(refusal)?;
+        let connect = Connect::read(&properties, &jvm).map_err(refusal)?;
 
         let protection = if self.login { take_sasl(&mut properties)? } else { Protection::Open };
         let cluster = Cluster {
@@ -123,6 +128,8 @@ impl Arguments {
             url: self.url.clone().unwrap_or_default(),
             anonymous_access: self.anonymous_access.clone().unwrap_or_default(),
             read_only: self.read_only,
+            oidc,
+            connect,
         };
         if has_credentials(&cluster.settings) && !self.login {
             return serve(&keys, Entry::Token(sessions::secret()), tls, cluster);

@@ -110,7 +110,11 @@ impl<'a> Form<'a> {
     }
 
     pub(crate) fn area(&mut self, name: &'static str, label: &'static str) -> String {
-        self.add(name, label, Control::Area, "")
+        self.area_with(name, label, "")
+    }
+
+    pub(crate) fn area_with(&mut self, name: &'static str, label: &'static str, default: &str) -> String {
+        self.add(name, label, Control::Area, default)
     }
 
     /// Adds an integer field, and returns its value. Returns `None` if the field is empty or invalid.

@@ -1,5 +1,7 @@
 //! Checks `Host`, `Origin`, the session and the read-only mode before a request reaches a page.
 
+mod sign_in;
+
 use std::{
     cell::RefCell,
     net::IpAddr,
@@ -12,7 +14,9 @@ use milena_http::{Request, Response};
 use tokio::sync::Semaphore;
 
 use crate::{
-    Cluster, Schemas, pages,
+    Cluster, Schemas,
+    oidc::CALLBACK,
+    pages,
     policy::{Entry, Policy},
     pool::Pool,
     sessions::{self, Attempts, Sessions},
@@ -119,21 +123,20 @@ impl Gate {
         }
 
         let fields = Fields::of(request);
-        match (&self.policy.entry, route) {
-            (Entry::Open, _) => self.show(request, route, fields, None, Rc::clone(&self.shared)).await,
-            (Entry::Password(mechanisms), "login") if is_post => self.log_in(request, &fields, mechanisms).await,
-            (Entry::Token(token), "") if sessions::is_same(token, fields.text("token")) => {
-                self.begin("token holder", None, self.shared.pool.twin(), "./")
+        match (&self.policy.entry, &self.policy.oidc, route) {
+            (Entry::Open, ..) => self.show(request, route, fields, None, Rc::clone(&self.shared)).await,
+            (Entry::Login(mechanisms), _, "login") if is_post => self.log_in(request, &fields, mechanisms).await,
+            (_, Some(oidc), "sign-in") => Box::pin(self.begin_sign_in(oidc, request, &fields)).await,
+            (_, Some(oidc), CALLBACK) => Box::pin(self.finish_sign_in(oidc, request)).await,
+            (Entry::Token(token), _, "") if sessions::is_same(token, fields.text("token")) => {
+                self.begin("token holder", Account::new(self.shared.pool.twin(), self.shared.registry.clone()), "./")
             }
             _ => self.in_session(request, route, fields).await,
         }
     }
 
     async fn in_session(&self, request: &Request, route: &str, fields: Fields) -> Response {
-        let cookies = request.header("cookie").unwrap_or_default().split(';');
-        let name = self.cookie_name();
-        let id = cookies.filter_map(|cookie| cookie.trim().split_once('=')).find(|(candidate, _)| *candidate == name);
-        let id = id.map_or("", |(_, id)| id);
+        let id = cookie_of(request, &self.cookie_name());
         let here = if request.method == "GET" { format!("{route}?{}", request.query) } else { String::new() };
 
         let own = |(user, account): (&str, &Rc<Account>)| (user.to_owned(), Rc::clone(account));
@@ -142,7 +145,11 @@ impl Gate {
         };
         if route == "logout" && request.method == "POST" {
             self.sessions.borrow_mut().end(id);
-            return redirect("./").with_header("set-cookie", self.cookie("") + "; Max-Age=0");
+            return self.after_logout(&account).with_header("set-cookie", self.cookie("") + "; Max-Age=0");
+        }
+        if account.grant.as_ref().is_some_and(|grant| grant.is_over()) {
+            self.sessions.borrow_mut().end(id);
+            return self.entrance(401, &here, "", Some("Your sign-in has expired."));
         }
         if (self.has_host_acl)(&format!("User:{user}")) {
             self.sessions.borrow_mut().end(id);
@@ -154,9 +161,10 @@ impl Gate {
         }
 
         let response = self.show(request, route, fields, Some(&user), Rc::clone(&account)).await;
-        if account.pool.is_refused() && matches!(self.policy.entry, Entry::Password(_)) {
+        if account.pool.is_refused() && matches!(self.policy.entry, Entry::Login(_)) {
             self.sessions.borrow_mut().end(id);
-            return self.entrance(401, &here, &user, Some("The broker no longer accepts your password."));
+            let proof = if account.grant.is_some() { "token" } else { "password" };
+            return self.entrance(401, &here, &user, Some(&format!("The broker no longer accepts your {proof}.")));
         }
         response
     }
@@ -169,8 +177,11 @@ impl Gate {
         user: Option<&str>,
         account: Rc<Account>,
     ) -> Response {
-        let may_change = self.policy.may_change;
-        let visit = Visit { request, route, fields, user, account, job: &self.job, may_change, servers: &self.servers };
+        let (may_change, connect, job, servers) =
+            (self.policy.may_change, self.policy.connect.as_ref(), &self.job, &self.servers);
+        let may_change_schemas = self.schemas.as_ref().is_some_and(|schemas| schemas.allows_changes);
+        let visit =
+            Visit { request, route, fields, user, account, job, may_change, servers, may_change_schemas, connect };
         if visit.is_post() && !may_change {
             return Response::text(403, "This console is read-only.\n");
         }
@@ -205,9 +216,8 @@ impl Gate {
         }
 
         tracing::info!(target: LOGGER, "User {user} logged in from {peer}");
-        let is_ours = pages::is_page(next.split('?').next().unwrap_or_default());
-        let next = if is_ours && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "" };
-        self.begin(user, Some(password), pool, &format!("./{}", next.trim_end_matches('?')))
+        let registry = self.schemas.as_ref().map(|schemas| schemas.client(Some((user, password))));
+        self.begin(user, Account::new(pool, registry), &own_page(next))
     }
 
     /// Logs in and returns the user's pool. Returns `None` if every mechanism refuses the password.
@@ -235,16 +245,18 @@ impl Gate {
         Ok(None)
     }
 
-    fn begin(&self, user: &str, password: Option<&str>, pool: Pool, next: &str) -> Response {
-        let registry = self.schemas.as_ref().map(|schemas| schemas.client(password.map(|password| (user, password))));
-        let id = self.sessions.borrow_mut().begin(user, Rc::new(Account::new(pool, registry)), Instant::now());
+    fn begin(&self, user: &str, account: Account, next: &str) -> Response {
+        let id = self.sessions.borrow_mut().begin(user, Rc::new(account), Instant::now());
         redirect(next).with_header("set-cookie", self.cookie(&id))
     }
 
     /// Renders the page for a browser without a session.
     fn entrance(&self, status: u16, next: &str, user: &str, problem: Option<&str>) -> Response {
-        let page = match self.policy.entry {
-            Entry::Password(_) => frame::login(if next.len() > NEXT_BYTES_MAX { "" } else { next }, user, problem),
+        let next = if next.len() > NEXT_BYTES_MAX { "" } else { next };
+        let page = match &self.policy.entry {
+            Entry::Login(mechanisms) => {
+                frame::login(next, Some(user).filter(|_| !mechanisms.is_empty()), self.policy.oidc.is_some(), problem)
+            }
             _ => frame::token_needed(),
         };
         view::html(status, page)
@@ -255,9 +267,27 @@ impl Gate {
         format!("milena-{}", self.policy.listener.port)
     }
 
-    /// `Lax` lets a link in a ticket open its page. GET changes nothing, and POST needs the console's `Origin`.
     fn cookie(&self, id: &str) -> String {
-        let secure = if self.policy.is_https() { "; Secure" } else { "" };
-        format!("{}={id}; Path={}/; HttpOnly; SameSite=Lax{secure}", self.cookie_name(), self.policy.prefix())
+        format!("{}={id}; {}", self.cookie_name(), self.cookie_attributes())
     }
+
+    /// `Lax` lets a link in a ticket open its page. GET changes nothing, and POST needs the console's `Origin`.
+    fn cookie_attributes(&self) -> String {
+        let secure = if self.policy.is_https() { "; Secure" } else { "" };
+        format!("Path={}/; HttpOnly; SameSite=Lax{secure}", self.policy.prefix())
+    }
+}
+
+/// Returns the value of a cookie, or an empty string.
+fn cookie_of<'a>(request: &'a Request, name: &str) -> &'a str {
+    let cookies = request.header("cookie").unwrap_or_default().split(';');
+    let found = cookies.filter_map(|cookie| cookie.trim().split_once('=')).find(|(candidate, _)| *candidate == name);
+    found.map_or("", |(_, value)| value)
+}
+
+/// Returns the link to `next` if that is a page of the console, and otherwise the link to the overview.
+fn own_page(next: &str) -> String {
+    let is_ours = pages::is_page(next.split('?').next().unwrap_or_default());
+    let next = if is_ours && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "" };
+    format!("./{}", next.trim_end_matches('?'))
 }

@@ -6,17 +6,21 @@
 //! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then calls `kafka` with the user's
 //! `pool`, and renders the result with `view` and `form`. Links are relative, so any path prefix works.
 //!
-//! The console has no access to the broker's internals, stores no files, and asks no other server than a schema registry.
+//! The console has no access to the broker's internals, and stores no files. Beside Kafka it asks only a schema registry,
+//! an identity provider and the workers of Kafka Connect.
 
 mod command;
+mod connect;
 mod decoder;
 mod form;
 mod gate;
 mod kafka;
+mod oidc;
 mod pages;
 mod policy;
 mod pool;
 mod registry;
+mod service;
 mod sessions;
 mod view;
 mod visit;
@@ -28,6 +32,8 @@ use milena_http::{Bound, Limits, Server};
 use milena_tls::Tls;
 
 pub use command::{Arguments, run};
+pub use connect::Connect;
+pub use oidc::Oidc;
 pub use policy::{Keys, Protection};
 pub use registry::Schemas;
 
@@ -78,7 +84,7 @@ impl Console {
 /// # Errors
 /// Fails if a value is malformed or the console would be unsafe.
 pub fn check(keys: &Keys, protection: &Protection) -> Result<(), String> {
-    Policy::new(keys, Entry::of(protection)?).map(drop)
+    Policy::new(keys, Entry::of(protection, keys.oidc.is_some())?).map(drop)
 }
 
 /// Starts a console on its own thread. An `https` listener needs `tls`.
@@ -92,11 +98,11 @@ pub fn start(keys: &Keys, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result
             "the console uses its users' credentials, and takes no password or certificate of its own",
         ));
     }
-    serve(keys, Entry::of(&cluster.protection).map_err(refusal)?, tls, cluster)
+    serve(keys, Entry::of(&cluster.protection, keys.oidc.is_some()).map_err(refusal)?, tls, cluster)
 }
 
 fn serve(keys: &Keys, entry: Entry, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
-    if cluster.schemas.as_ref().is_some_and(|schemas| schemas.inherits_login) && !matches!(entry, Entry::Password(_)) {
+    if cluster.schemas.as_ref().is_some_and(|schemas| schemas.inherits_login) && !matches!(entry, Entry::Login(_)) {
         return Err(refusal("basic.auth.credentials.source=SASL_INHERIT needs a console with a login"));
     }
     let mut policy = Policy::new(keys, entry).map_err(refusal)?;

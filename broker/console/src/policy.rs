@@ -4,6 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use milena_http::Address;
 
+use crate::{connect::Connect, oidc::Oidc};
+
 /// SASL mechanisms with a password, in the order in which a login tries them.
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 
@@ -18,6 +20,10 @@ pub struct Keys {
     pub anonymous_access: String,
     /// `console.read.only`
     pub read_only: bool,
+    /// `console.oidc.*`
+    pub oidc: Option<Oidc>,
+    /// `console.connect.*`
+    pub connect: Option<Connect>,
 }
 
 /// Whether a cluster authenticates its users.
@@ -36,23 +42,30 @@ pub enum Protection {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
     Open,
-    /// The user enters a password for one of these SASL mechanisms.
-    Password(Vec<&'static str>),
+    /// The user enters a password for one of these SASL mechanisms, or signs in at the identity provider.
+    Login(Vec<&'static str>),
     /// The user opens the printed link, which contains this secret.
     Token(String),
 }
 
 impl Entry {
-    pub(crate) fn of(protection: &Protection) -> Result<Self, String> {
-        let Protection::Login { mechanisms } = protection else { return Ok(Self::Open) };
+    pub(crate) fn of(protection: &Protection, has_oidc: bool) -> Result<Self, String> {
+        let mechanisms = if let Protection::Login { mechanisms } = protection { &mechanisms[..] } else { &[] };
         let is_enabled = |known: &&str| mechanisms.iter().any(|name| name.trim().eq_ignore_ascii_case(known));
         let usable: Vec<&str> = MECHANISMS.into_iter().filter(is_enabled).collect();
-        if usable.is_empty() {
-            return Err("the cluster is protected, so the console needs a login: console.listener.name must name a \
-                        listener with SCRAM or PLAIN. Without one, run `milena console --command-config FILE`"
-                .to_owned());
+        match protection {
+            _ if has_oidc && !is_enabled(&"OAUTHBEARER") => {
+                Err("console.oidc.issuer needs OAUTHBEARER on the listener in console.listener.name".to_owned())
+            }
+            Protection::Open => Ok(Self::Open),
+            Protection::Login { .. } if usable.is_empty() && !has_oidc => {
+                Err("the cluster is protected, so the console needs a login: console.listener.name must name a listener \
+                     with SCRAM or PLAIN, or with OAUTHBEARER for console.oidc.issuer. Without one, run `milena console \
+                     --command-config FILE`"
+                    .to_owned())
+            }
+            Protection::Login { .. } => Ok(Self::Login(usable)),
         }
-        Ok(Self::Password(usable))
     }
 }
 
@@ -84,6 +97,8 @@ pub(crate) struct Policy {
     pub(crate) listener: Address,
     pub(crate) entry: Entry,
     pub(crate) may_change: bool,
+    pub(crate) oidc: Option<Oidc>,
+    pub(crate) connect: Option<Connect>,
     url: Option<Url>,
 }
 
@@ -113,17 +128,28 @@ impl Policy {
                 "the cluster has no login, so everybody who reaches the console could use it: set \
                  console.anonymous.access to read or write, or use a loopback address without console.url"
             }
-            Entry::Password(_) | Entry::Token(_) if anonymous_may_change.is_some() => {
+            Entry::Login(_) | Entry::Token(_) if anonymous_may_change.is_some() => {
                 "console.anonymous.access is only for a cluster without SASL, client certificates and an authorizer"
             }
-            Entry::Password(_) if !is_local && !is_encrypted => {
+            Entry::Login(_) if !is_local && !is_encrypted => {
                 "passwords would cross the network unencrypted: use https in console.listener, or name an https proxy \
                  in console.url"
+            }
+            Entry::Open | Entry::Token(_) if keys.oidc.is_some() => "oidc.issuer needs --login",
+            Entry::Login(_) if keys.oidc.is_some() && !is_local && url.is_none() => {
+                "console.oidc.issuer needs console.url, because the provider sends the browser back to that address"
             }
             Entry::Token(_) if !is_local => "a console with credentials of its own listens only on a loopback address",
             _ => {
                 let may_change = !keys.read_only && anonymous_may_change != Some(false);
-                return Ok(Self { listener, entry, may_change, url });
+                return Ok(Self {
+                    listener,
+                    entry,
+                    may_change,
+                    oidc: keys.oidc.clone(),
+                    connect: keys.connect.clone(),
+                    url,
+                });
             }
         };
         Err(refusal.to_owned())
@@ -140,6 +166,11 @@ impl Policy {
             (None, Entry::Token(token)) => format!("{listener}/?token={token}"),
             (None, _) => format!("{listener}/"),
         }
+    }
+
+    /// Whether a browser that sends this `Host` header uses the address of [`Self::link`]. A proxy may change that header.
+    pub(crate) fn is_at_link(&self, host: &str) -> bool {
+        self.url.is_some() || host_of(host).is_some_and(|host| host.eq_ignore_ascii_case(&self.listener.host))
     }
 
     pub(crate) fn prefix(&self) -> &str {
@@ -196,12 +227,12 @@ mod tests {
 
     fn policy(entry: &Entry, listener: &str, url: &str, anonymous: &str) -> Result<Policy, String> {
         let [listener, url, anonymous_access] = [listener, url, anonymous].map(str::to_owned);
-        Policy::new(&Keys { listener, url, anonymous_access, read_only: false }, entry.clone())
+        Policy::new(&Keys { listener, url, anonymous_access, ..Keys::default() }, entry.clone())
     }
 
     #[test]
     fn refuses_unsafe_configurations() {
-        let (open, password, token) = (Entry::Open, Entry::Password(vec!["PLAIN"]), Entry::Token("t".to_owned()));
+        let (open, password, token) = (Entry::Open, Entry::Login(vec!["PLAIN"]), Entry::Token("t".to_owned()));
         for (entry, listener, url, anonymous, expected) in [
             (&open, "http://127.0.0.1:1", "", "", Ok(true)),
             (&open, "http://[::1]:1", "", "read", Ok(false)),
@@ -233,12 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn a_protected_cluster_needs_a_mechanism_with_a_password() {
-        let entry = |names: &[&str]| {
-            Entry::of(&Protection::Login { mechanisms: names.iter().map(|name| (*name).to_owned()).collect() })
-        };
+    fn a_protected_cluster_needs_a_password_or_an_identity_provider() {
+        let login =
+            |names: &[&str]| Protection::Login { mechanisms: names.iter().map(|name| (*name).to_owned()).collect() };
+        let entry = |names: &[&str]| Entry::of(&login(names), false);
+        assert!(Entry::of(&login(&["OAUTHBEARER"]), true) == Ok(Entry::Login(Vec::new())));
+        assert!(Entry::of(&login(&["PLAIN"]), true).is_err() && Entry::of(&Protection::Open, true).is_err());
         assert!(entry(&[]).is_err() && entry(&["OAUTHBEARER"]).is_err());
-        assert!(entry(&["PLAIN", "GSSAPI", "SCRAM-SHA-256"]) == Ok(Entry::Password(vec!["SCRAM-SHA-256", "PLAIN"])));
+        assert!(entry(&["PLAIN", "GSSAPI", "SCRAM-SHA-256"]) == Ok(Entry::Login(vec!["SCRAM-SHA-256", "PLAIN"])));
     }
 
     #[test]

@@ -44,11 +44,15 @@ impl Pool {
         let keys = [("sasl.mechanism".to_owned(), mechanism.to_owned()), ("sasl.jaas.config".to_owned(), jaas)];
         let login = Login::of_client(&BTreeMap::from(keys), None, &JvmOptions::default())
             .map_err(|error| Error::local("InvalidConfigurationException", error.to_string()))?;
+        Ok(self.with_login(login))
+    }
 
+    /// Creates a pool for the same cluster whose clients use this login.
+    pub(crate) fn with_login(&self, login: Login) -> Self {
         let mut settings = self.settings.clone();
         settings.connector.sasl =
             Some(SaslClient { login, client_id: CLIENT_ID.to_owned(), opening: Opening::ApiVersions });
-        Ok(Self::new(self.bootstrap.borrow().clone(), settings))
+        Self::new(self.bootstrap.borrow().clone(), settings)
     }
 
     /// Creates a pool with the same credentials and separate clients.
@@ -56,7 +60,7 @@ impl Pool {
         Self::new(self.bootstrap.borrow().clone(), self.settings.clone())
     }
 
-    /// Whether a broker has refused the user's password.
+    /// Whether a broker has refused the user's password or token.
     pub(crate) fn is_refused(&self) -> bool {
         self.is_refused.get()
     }

@@ -1,6 +1,6 @@
 //! The schema registry of a console, and the subjects that a user may see in it.
 //!
-//! The console only reads from a registry. It uses one configured login for all users, or the password of each user.
+//! The console uses one configured login for all users, or the password or the token of each user.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,15 +12,19 @@ use milena_client::{
     error::code,
     registry::{Registry, RegistryError, topic_of},
 };
-use milena_sasl::JvmOptions;
+use milena_sasl::{JvmOptions, oauth::openid::Bearer};
 use milena_schema::Json;
 use tokio::time::timeout;
 
-use crate::visit::{Visit, missing};
+use crate::{
+    service::value,
+    visit::{Visit, missing},
+};
 
 const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
+const ALLOW_CHANGES: &str = "schema.registry.allow.changes";
 /// Time limit for a request that a page cannot be shown without.
-const READ_TIME: Duration = Duration::from_secs(5);
+pub(crate) const READ_TIME: Duration = Duration::from_secs(5);
 const TOPICS_PER_REQUEST: usize = 1000;
 /// A longer subject is not shown.
 const SUBJECT_BYTES_MAX: usize = 1000;
@@ -30,8 +34,10 @@ const INVALID_TOPIC: i16 = 17;
 #[derive(Debug, Clone)]
 pub struct Schemas {
     registry: Registry,
-    /// Whether the registry gets the password of each user.
+    /// Whether the registry gets the password or the token of each user.
     pub(crate) inherits_login: bool,
+    /// Whether users may register and delete schemas. A login for all users may have more rights than each of them.
+    pub(crate) allows_changes: bool,
 }
 
 impl Schemas {
@@ -49,7 +55,10 @@ impl Schemas {
                         address in schema.registry.url"
                 .to_owned());
         }
-        Ok(registry.map(|registry| Self { registry, inherits_login }))
+        let allows_changes =
+            value(&properties, ALLOW_CHANGES).map_or(Ok(inherits_login), |it| it.to_lowercase().parse());
+        let allows_changes = allows_changes.map_err(|_| format!("{ALLOW_CHANGES} must be true or false"))?;
+        Ok(registry.map(|registry| Self { registry, inherits_login, allows_changes }))
     }
 
     /// Returns the client for a user with this name and password, or for a console without a login.
@@ -58,6 +67,11 @@ impl Schemas {
             Some((user, password)) => self.registry.of_user(user, password),
             None => self.registry.clone(),
         }
+    }
+
+    /// Returns the client for a user with a token.
+    pub(crate) fn client_with(&self, token: &Bearer) -> Registry {
+        if self.inherits_login { self.registry.of_bearer(token.clone()) } else { self.registry.clone() }
     }
 }
 
@@ -72,7 +86,17 @@ pub(crate) async fn get(visit: &Visit<'_>, path: &str) -> Result<Json, Error> {
 }
 
 pub(crate) async fn get_within(visit: &Visit<'_>, path: &str, time: Duration) -> Result<Json, Error> {
-    match timeout(time, of(visit)?.call("GET", path, None)).await {
+    call(visit, "GET", path, None, time).await
+}
+
+pub(crate) async fn call(
+    visit: &Visit<'_>,
+    method: &str,
+    path: &str,
+    body: Option<&Json>,
+    time: Duration,
+) -> Result<Json, Error> {
+    match timeout(time, of(visit)?.call(method, path, body)).await {
         Ok(answer) => answer.map_err(|error| failure(&error)),
         Err(_) => Err(Error::local("SchemaRegistryException", "The registry does not answer in time.")),
     }
@@ -81,6 +105,7 @@ pub(crate) async fn get_within(visit: &Visit<'_>, path: &str, time: Duration) ->
 pub(crate) fn failure(error: &RegistryError) -> Error {
     let class = match error.status {
         Some(404 | 422) => "ResourceNotFoundException",
+        Some(409) => "InvalidRequestException",
         Some(401 | 403) => "AuthorizationException",
         _ => "SchemaRegistryException",
     };

@@ -12,7 +12,9 @@ use milena_http::{Request, Response};
 use tokio::task::AbortHandle;
 
 use crate::{
+    connect::Connect,
     decoder::{Budget, Decoder},
+    oidc::Grant,
     pool::Pool,
     view::text::Text,
 };
@@ -25,6 +27,8 @@ const FIELDS_MAX: usize = 64;
 pub(crate) struct Account {
     pub(crate) pool: Pool,
     pub(crate) registry: Option<Registry>,
+    /// The tokens of a user who has signed in at the identity provider.
+    pub(crate) grant: Option<Rc<Grant>>,
     /// The doctor's last report.
     pub(crate) report: RefCell<Option<(Instant, Rc<milena_doctor::Report>)>>,
     /// Whether the doctor is running.
@@ -56,6 +60,7 @@ impl Account {
         Self {
             pool,
             registry,
+            grant: None,
             report: RefCell::default(),
             is_examined: Cell::default(),
             lags: RefCell::default(),
@@ -96,6 +101,9 @@ pub(crate) struct Visit<'a> {
     pub(crate) may_change: bool,
     /// The connection options for the shell commands that pages show.
     pub(crate) servers: &'a str,
+    /// Whether the operator lets users change schemas.
+    pub(crate) may_change_schemas: bool,
+    pub(crate) connect: Option<&'a Connect>,
 }
 
 impl Visit<'_> {
@@ -152,7 +160,7 @@ impl Visit<'_> {
     }
 
     fn who(&self) -> String {
-        format!("User {} at {}", self.user.unwrap_or("ANONYMOUS"), self.request.peer.ip())
+        format!("User {} at {}", Text(self.user.unwrap_or("ANONYMOUS")), self.request.peer.ip())
     }
 }
 

@@ -1,8 +1,11 @@
 //! A blocking client of a server that speaks JSON over HTTP. It follows no redirect and uses no proxy.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use milena_tls::Configs;
+use milena_sasl::JvmOptions;
+use milena_tls::{Configs, Role, Settings};
 use ureq::http::{Request, Uri};
 use ureq::{Agent, Error};
 
@@ -26,6 +29,24 @@ impl Rest {
         let config = Agent::config_builder().timeout_global(Some(TIMEOUT)).timeout_connect(Some(CONNECT_TIMEOUT));
         let config = config.max_idle_age(IDLE_TIME_MAX).max_redirects(0).proxy(None).http_status_as_error(false);
         Self { agent: https::agent(config.build(), tls), content_type }
+    }
+
+    /// A client for these addresses. If one of them needs TLS, it reads the keys `ssl.*` that follow `prefix`.
+    ///
+    /// # Errors
+    /// A value is malformed, or a store cannot be read.
+    pub fn configured(
+        urls: &[String],
+        (properties, prefix): (&BTreeMap<String, String>, &str),
+        jvm: &JvmOptions,
+        content_type: &'static str,
+    ) -> Result<Self, String> {
+        let own =
+            properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
+        let ssl = own.filter(|(key, _)| key.starts_with("ssl.")).collect();
+        let load = || Configs::load(&Settings::read_under(&ssl, jvm, Role::Https)?);
+        let tls = urls.iter().any(|url| url.starts_with("https:")).then(load).transpose();
+        Ok(Self::new(tls.map_err(|error| format!("{prefix}ssl.*: {error}"))?, content_type))
     }
 
     /// Returns the status and the body of the answer.
@@ -62,6 +83,12 @@ pub fn host(url: &str) -> Option<String> {
     let host = url.host().filter(|host| !host.is_empty())?;
     let has_valid_port = url.port_u16().is_some() || url.authority()?.as_str() == host;
     has_valid_port.then(|| host.trim_matches(['[', ']']).to_owned())
+}
+
+/// Whether a request to this URL is encrypted or stays on this machine.
+pub fn is_private(url: &str) -> bool {
+    let is_loopback = |host: String| host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    url.starts_with("https:") || host(url).is_some_and(is_loopback)
 }
 
 fn explained(error: Error) -> String {

@@ -103,6 +103,7 @@ impl ClientExchange {
             Proof::Plain { user, password } => (plain::message(user, password), Awaited::Acceptance),
             Proof::UnsignedToken(template) => (oauth::message(&template.token(now_ms)), Awaited::Acceptance),
             Proof::ProvidedToken(provider) => (provider.message(), Awaited::Acceptance),
+            Proof::Bearer(token) => (oauth::message(&token.expose()), Awaited::Acceptance),
             Proof::Aws(_) => (String::new(), Awaited::Acceptance),
             Proof::Kerberos(_) => (String::new(), Awaited::KerberosOffer(None)),
             Proof::Scram(account) => {

@@ -12,6 +12,7 @@ use crate::kerberos::{Initiator, unusable};
 use crate::mechanism::Mechanism;
 use crate::mirror::{Grants, confine};
 use crate::oauth::Provider;
+use crate::oauth::openid::Bearer;
 use crate::oauth::unsigned::Template;
 use crate::scram::client::Account;
 use crate::secret::Secret;
@@ -30,6 +31,7 @@ pub(crate) enum Proof {
     Scram(Account),
     UnsignedToken(Template),
     ProvidedToken(Arc<Provider>),
+    Bearer(Bearer),
     Kerberos(Arc<Initiator>),
     Aws(Arc<Signer>),
 }
@@ -74,6 +76,11 @@ impl Login {
         jvm: &JvmOptions,
     ) -> Result<Self, ConfigError> {
         Self::new(keys, mechanism_key, |settings| Modules::of_listener(listener, settings, file, jvm))
+    }
+
+    /// The login of a person who has a token.
+    pub fn of_bearer(token: Bearer) -> Self {
+        Self { mechanism: Mechanism::OAuthBearer, proof: Proof::Bearer(token) }
     }
 
     /// Returns the identity provider if this login gets its tokens from one.

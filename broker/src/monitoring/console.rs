@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use milena_client::{Address, Settings, registry};
 use milena_config::{Listener, ServerConfig, of_listener};
-use milena_console::{Cluster, Console, DEFAULT_LISTENER, Keys, Protection, Schemas};
+use milena_console::{Cluster, Connect, Console, DEFAULT_LISTENER, Keys, Oidc, Protection, Schemas};
 use milena_protocol::principal::Principal;
 use milena_server::node::Node;
 use milena_tls::Tls;
@@ -38,16 +38,19 @@ impl ConsolePort {
         let is_default = defaults == Defaults::Loopback;
         let Some(address) = value(config, LISTENER).or(is_default.then_some(DEFAULT_LISTENER)) else { return Ok(None) };
         let text = |key| value(config, key).unwrap_or_default().to_owned();
+        let (needs_login, unprefixed) = (is_secured(config), unprefixed_keys(config));
+        let listener = choose_listener(config, needs_login)?;
+        let mut own = of_listener(&config.static_config, &listener.name);
+        let prefixed = |reason| format!("console.{reason}");
         let keys = Keys {
             listener: address.to_owned(),
             url: text("console.url"),
             anonymous_access: text("console.anonymous.access"),
             read_only: flag(config, "console.read.only")?.unwrap_or(false),
+            oidc: Oidc::read(&unprefixed, &own, &config.jvm).map_err(prefixed)?,
+            connect: Connect::read(&unprefixed, &config.jvm).map_err(prefixed)?,
         };
 
-        let needs_login = is_secured(config);
-        let listener = choose_listener(config, needs_login)?;
-        let mut own = of_listener(&config.static_config, &listener.name);
         let protection = if needs_login {
             let enabled = own.get("sasl.enabled.mechanisms").filter(|_| listener.protocol.uses_sasl());
             Protection::Login {
@@ -67,7 +70,7 @@ impl ConsolePort {
             &address.parse().map_err(|reason: String| invalid(LISTENER, address, &reason))?,
             LISTENER,
         )?;
-        let schemas = Schemas::read(registry_keys(config), &config.jvm)
+        let schemas = Schemas::read(unprefixed, &config.jvm)
             .map_err(|reason| format!("the console cannot use its schema registry: {reason}"))?;
         Ok(Some(Self { keys, tls, protection, listener_name: listener.name.clone(), settings, schemas, is_default }))
     }
@@ -118,7 +121,7 @@ impl ConsolePort {
 }
 
 /// The keys of the console without their prefix. Among them are those of a registry's client.
-fn registry_keys(config: &ServerConfig) -> BTreeMap<String, String> {
+fn unprefixed_keys(config: &ServerConfig) -> BTreeMap<String, String> {
     let keys = config.static_config.iter();
     keys.filter_map(|(key, value)| Some((key.strip_prefix("console.")?.to_owned(), value.clone()))).collect()
 }
@@ -140,13 +143,15 @@ fn own_registry_keys(
         (if address.secure { advertised_host } else { loopback }).clone_into(&mut address.host);
     }
 
-    let mut keys = registry_keys(config);
+    let mut keys = unprefixed_keys(config);
     keys.retain(|key, _| key.starts_with("schema.registry.ssl."));
     if keys.is_empty() {
         let trust = config.static_config.iter().filter(|(key, _)| TRUST.iter().any(|start| key.starts_with(start)));
         keys.extend(trust.map(|(key, value)| (format!("schema.registry.{key}"), value.clone())));
     }
     keys.insert(registry::URL.to_owned(), address.to_string());
+    let allows_changes = value(config, "console.schema.registry.allow.changes").unwrap_or("true");
+    keys.insert("schema.registry.allow.changes".to_owned(), allows_changes.to_owned());
     if takes_passwords && matches!(protection, Protection::Login { .. }) {
         keys.insert("basic.auth.credentials.source".to_owned(), "SASL_INHERIT".to_owned());
     }
@@ -164,14 +169,20 @@ pub(super) fn is_secured(config: &ServerConfig) -> bool {
         || with_tls.any(|listener| asks_for_certificates(of_listener(&config.static_config, &listener.name)))
 }
 
-/// Returns the listener in `console.listener.name`. Otherwise prefers a SASL listener if a login is needed, and then
-/// the inter-broker listener, which this host can reach.
+/// Returns the listener in `console.listener.name`. Otherwise prefers a SASL listener if a login is needed, one with
+/// OAUTHBEARER for an identity provider, and then the inter-broker listener, which this host can reach.
 fn choose_listener(config: &ServerConfig, needs_login: bool) -> Result<&Listener, String> {
     if let Some(name) = value(config, LISTENER_NAME) {
         let named = config.listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
         return named.ok_or_else(|| invalid(LISTENER_NAME, name, "this broker has no such listener"));
     }
-    let rank = |it: &&Listener| (needs_login && !it.protocol.uses_sasl(), it.name != config.inter_broker_listener_name);
+    let lacks_tokens = |listener: &Listener| {
+        let enabled = of_listener(&config.static_config, &listener.name).remove("sasl.enabled.mechanisms");
+        value(config, "console.oidc.issuer").is_some() && !enabled.unwrap_or_default().contains("OAUTHBEARER")
+    };
+    let rank = |it: &&Listener| {
+        (needs_login && !it.protocol.uses_sasl(), lacks_tokens(it), it.name != config.inter_broker_listener_name)
+    };
     config.listeners.iter().min_by_key(rank).ok_or_else(|| format!("{LISTENER} needs a node with the broker role"))
 }
 

@@ -21,20 +21,21 @@ use crate::{
 };
 use page::Page;
 
-const GUIDES: [&str; 10] = [
+const GUIDES: [&str; 11] = [
     "moving-from-a-hosted-kafka",
     "moving-from-kafka",
     "metrics-pipeline",
     "three-brokers-on-one-host",
     "losing-a-leader",
     "see-and-steer",
+    "sign-in",
     "small-disks",
     "standby-in-another-region",
     "../security",
     "../recovery",
 ];
-/// The gate leaves these out. One waits for the cut-over from a Kafka, and the other needs Telegraf.
-const SLOW: [&str; 2] = ["moving-from-a-hosted-kafka", "metrics-pipeline"];
+/// The gate leaves these out. One waits for the cut-over from a Kafka, and the others need Telegraf or an identity provider.
+const SLOW: [&str; 3] = ["moving-from-a-hosted-kafka", "metrics-pipeline", "sign-in"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] =
     &[("recovery", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
@@ -55,6 +56,7 @@ fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
     let (installed, folder, downloaded) = (tempfile::tempdir()?, tempfile::tempdir()?, tools.dir.canonicalize()?);
     symlink(tools.milena.canonicalize()?, installed.path().join("milena"))?;
     symlink(downloaded.join("telegraf/bin/telegraf"), installed.path().join("telegraf"))?;
+    symlink(downloaded.join("oidc-provider/node_modules"), folder.path().join("node_modules"))?;
     install_kafka_scripts(&Tools { dir: downloaded, ..tools.clone() }, &installed.path().join("bin"))?;
     let mut shell = apart(&page.script());
     shell.current_dir(&folder).env_clear().env("HOME", folder.path()).env("TMPDIR", installed.path());

@@ -10,8 +10,8 @@ use crate::{
     test,
     tools::Tool::{
         Actionlint, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3, KafkaTests, Kcat,
-        Kerberos, Kubernetes, Librdkafka, OldKafkas, Prometheus, Release as Compilers, Root, SchemaClients, Seaweedfs,
-        Shm, Telegraf, Time,
+        Kerberos, Kubernetes, Librdkafka, Oidc, OldKafkas, Prometheus, Release as Compilers, Root, SchemaClients,
+        Seaweedfs, Shm, Telegraf, Time,
     },
 };
 
@@ -42,12 +42,13 @@ pub(crate) const PARTS: &[Part] = &[
         name: "operating",
         when: When::Changed,
         tools: &[
-            Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Chromium, Prometheus, Kerberos, Root,
-            Shm, Time,
+            Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Chromium, Oidc, Prometheus, Kerberos,
+            Root, Shm, Time,
         ],
         input: TestBuild,
         covers: "protocol/src/schema broker/server broker/src broker/console broker/doctor broker/metrics broker/http broker/client broker/tools broker/rebalance \
-                 broker/sasl broker/registry broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/",
+                 broker/sasl broker/registry broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/ \
+                 compat-tests/javascript/identity_provider",
         minutes: 20,
         steps: &[Call("the tests that `cargo test` ignores", steps::ignored_tests), Run(&["compat guides --all"])],
     },
@@ -221,7 +222,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "package",
         when: When::Release,
-        tools: &[Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Containers, Compilers, Root],
+        tools: &[Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Oidc, Containers, Compilers, Root],
         input: Release,
         covers: "broker controller protocol config docker compat-tests/containers xtask/packaging xtask/src/release \
                  xtask/src/package",

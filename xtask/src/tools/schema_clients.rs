@@ -1,4 +1,5 @@
-//! The clients of `compat schemas`, and the lints of their programs and of the console's script.
+//! The clients of `compat schemas`, the identity provider of the console's tests, and the lints of such programs and of the
+//! console's script.
 
 use std::{fs, process::Command};
 
@@ -30,6 +31,7 @@ const NODE_PACKAGES: [&str; 4] = [
     "@bufbuild/protobuf@2.17.0",
     "@types/node@26.6.12",
 ];
+const OIDC_PACKAGES: [&str; 3] = ["oidc-provider@8.8.1", "@types/oidc-provider@8.8.1", "@types/node@26.6.12"];
 
 impl Tools {
     /// Installs confluent-kafka with its serializers, and the clients for Java and Node.
@@ -37,15 +39,23 @@ impl Tools {
         let package = CONFLUENT_KAFKA.replace("==", "[avro,json,protobuf]==");
         self.install_python(&python_folder(), &package, &PYTHON_CODECS)?;
         self.install_jars("schema-clients-java", &JARS)?;
+        self.install_node_packages("schema-clients", &NODE_PACKAGES)
+    }
 
-        let node = self.dir.join("schema-clients");
-        let (complete, packages) = (node.join("complete"), NODE_PACKAGES.join(" "));
-        if !fs::read_to_string(&complete).is_ok_and(|installed| installed == packages) {
-            say(&format!("npm: {packages} into {}", node.display()));
+    /// Installs the provider at which the tests of the console sign in.
+    pub(super) fn install_oidc_provider(&self) -> Outcome {
+        self.install_node_packages("oidc-provider", &OIDC_PACKAGES)
+    }
+
+    fn install_node_packages(&self, folder: &str, packages: &[&str]) -> Outcome {
+        let node = self.dir.join(folder);
+        let (complete, names) = (node.join("complete"), packages.join(" "));
+        if !fs::read_to_string(&complete).is_ok_and(|installed| installed == names) {
+            say(&format!("npm: {names} into {}", node.display()));
             let mut npm = Command::new("npm");
             npm.args(["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefix"]).arg(&node);
-            download(npm.args(NODE_PACKAGES))?;
-            fs::write(complete, packages)?;
+            download(npm.args(packages))?;
+            fs::write(complete, names)?;
         }
         Ok(())
     }
@@ -54,6 +64,7 @@ impl Tools {
     pub(super) fn install_linters(&self) -> Outcome {
         self.install_python(PYTHON_LINTS, MYPY, &[RUFF])?;
         self.install_npm("typescript", TYPESCRIPT_VERSION)?;
+        self.install_oidc_provider()?;
         if self.dir.join(format!("avro/avro-{AVRO_VERSION}.jar")).exists() {
             return Ok(());
         }
@@ -84,14 +95,16 @@ impl Tools {
         javac.arg(workspace().join("compat-tests/java/SchemaRoundTrip.java"));
         run(javac.arg(workspace().join("broker/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
 
-        // TypeScript finds packages only above the file.
-        let (node, sources) = (self.dir.join("schema-clients"), workspace().join("compat-tests"));
-        fs::copy(sources.join("javascript/schemas.js"), node.join("schemas.js"))?;
+        let sources = workspace().join("compat-tests");
         let program = self.dir.join(format!("typescript-{TYPESCRIPT_VERSION}/node_modules/.bin/tsc"));
         run(Command::new(&program).arg("--project").arg(workspace().join("broker/console/assets/jsconfig.json")))?;
-        let mut tsc = Command::new(program);
-        tsc.args(["--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck", "--module", "nodenext"]);
-        run(tsc.arg("schemas.js").current_dir(&node))?;
+        // TypeScript finds packages only above the file.
+        for (folder, file) in [("schema-clients", "schemas.js"), ("oidc-provider", "identity_provider.mjs")] {
+            fs::copy(sources.join("javascript").join(file), self.dir.join(folder).join(file))?;
+            let mut tsc = Command::new(&program);
+            tsc.args(["--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck", "--module", "nodenext"]);
+            run(tsc.arg(file).current_dir(self.dir.join(folder)))?;
+        }
 
         download(self.go()?.args(["vet", "./..."]).current_dir(sources.join("go")))
     }

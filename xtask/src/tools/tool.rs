@@ -43,6 +43,8 @@ pub(crate) enum Tool {
     /// The clients of schema registries for Python, Node and Java.
     SchemaClients,
     Chromium,
+    /// An OpenID Connect provider for Node.
+    Oidc,
     Prometheus,
     Kerberos,
     Kubernetes,
@@ -122,6 +124,7 @@ impl Tool {
             Self::Telegraf | Self::FranzGo => vec![GO],
             Self::SchemaClients => [&JAVA[..], &[VENV, NPM]].concat(),
             Self::Chromium => vec![package(&["chromium"], || is_installed("chromium"))],
+            Self::Oidc => vec![NPM],
             Self::Kerberos => vec![
                 package(&["libsasl2-modules-gssapi-mit"], || has_file("/usr/lib", "sasl2/libgssapiv2.so")),
                 package(&["python3-gssapi"], || has_file("/usr/lib", "dist-packages/gssapi")),
@@ -199,6 +202,7 @@ impl Tools {
             Tool::Telegraf => self.install_telegraf(),
             Tool::FranzGo => self.install_franz_go(),
             Tool::SchemaClients => self.install_schema_clients(),
+            Tool::Oidc => self.install_oidc_provider(),
             Tool::Prometheus => self.install_prometheus(),
             Tool::Kerberos => self.install_kdc(),
             Tool::Kubernetes => self.install_kubernetes(),

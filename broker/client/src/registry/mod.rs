@@ -21,9 +21,9 @@ use std::{
 };
 
 use milena_jvm::JvmOptions;
-use milena_net::rest::Rest;
+use milena_net::rest::{self, Rest};
+use milena_sasl::oauth::openid::Bearer;
 use milena_schema::{Json, Schema};
-use milena_tls::{Configs, Role};
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
@@ -54,6 +54,8 @@ pub type Found = Result<Arc<Schema>, RegistryError>;
 pub struct Registry {
     servers: Arc<Servers>,
     login: Option<Login>,
+    /// It takes the place of `login`.
+    token: Option<Bearer>,
     cache: Arc<Mutex<Cache>>,
 }
 
@@ -80,23 +82,28 @@ impl Registry {
 
     /// Like [`Self::new`], with other JVM options than those of a tool.
     pub fn under(properties: &BTreeMap<String, String>, jvm: &JvmOptions) -> Result<Option<Self>, Error> {
-        let Some(Settings { urls, login, ssl }) = Settings::read(properties).map_err(config_error)? else {
+        let Some(Settings { urls, login }) = Settings::read(properties).map_err(config_error)? else {
             return Ok(None);
         };
-        let load = || Configs::load(&milena_tls::Settings::read_under(&ssl, jvm, Role::Https)?);
-        let tls = urls.iter().any(|url| url.starts_with("https:")).then(load).transpose();
-        let tls = tls.map_err(|error| config_error(format!("schema.registry.ssl.*: {error}")))?;
+        let rest =
+            Rest::configured(&urls, (properties, "schema.registry."), jvm, CONTENT_TYPE).map_err(config_error)?;
 
         let turns = Arc::new(Semaphore::new(REQUESTS_AT_ONCE));
-        let servers = Servers { rest: Rest::new(tls, CONTENT_TYPE), urls, first: AtomicUsize::new(0), turns };
-        Ok(Some(Self { servers: Arc::new(servers), login, cache: Arc::default() }))
+        let servers = Servers { rest, urls, first: AtomicUsize::new(0), turns };
+        Ok(Some(Self { servers: Arc::new(servers), login, token: None, cache: Arc::default() }))
     }
 
     /// The same registry with another login and its own cache.
     #[must_use]
     pub fn of_user(&self, user: &str, password: &str) -> Self {
         let login = Some(Login::basic(&format!("{user}:{password}")));
-        Self { servers: Arc::clone(&self.servers), login, cache: Arc::default() }
+        Self { servers: Arc::clone(&self.servers), login, token: None, cache: Arc::default() }
+    }
+
+    /// The same registry with a person's token and its own cache.
+    #[must_use]
+    pub fn of_bearer(&self, token: Bearer) -> Self {
+        Self { servers: Arc::clone(&self.servers), login: None, token: Some(token), cache: Arc::default() }
     }
 
     /// Whether both clients have an address in common.
@@ -107,7 +114,7 @@ impl Registry {
 
     /// Whether every address has TLS or is a loopback address.
     pub fn is_private(&self) -> bool {
-        self.servers.urls.iter().all(|url| settings::is_private(url))
+        self.servers.urls.iter().all(|url| rest::is_private(url))
     }
 
     /// Sends a request. A subject in `path_and_query` must be [`escaped`]. An answer without a body is `null`.
@@ -181,13 +188,14 @@ impl Registry {
     /// Tries each address once, until one answers with a status below 500. Blocks.
     fn send(&self, method: &str, path: &str, body: Option<&str>, bytes_max: u64) -> Result<Json, RegistryError> {
         let Servers { rest, urls, first, .. } = &*self.servers;
-        let authorization = self.login.as_ref().map(|login| login.authorization.as_str());
+        let login = self.token.as_ref().map(|token| Login::bearer(&token.expose())).or_else(|| self.login.clone());
+        let authorization = login.as_ref().map(|login| login.authorization.as_str());
         let (start, mut outcome) = (first.load(Ordering::Relaxed), Ok(Json::Null));
         for index in (start..urls.len()).chain(0..start) {
             // The slash keeps a path from naming another host.
             let url = format!("{}/{}", urls[index], path.trim_start_matches('/'));
             outcome = match rest.send(method, &url, authorization, body, bytes_max) {
-                Ok((status, answer)) => self.read(status, &answer),
+                Ok((status, answer)) => Self::read(status, &answer, login.as_ref()),
                 Err(reason) => Err(RegistryError::new(None, format!("no answer from {}: {reason}", urls[index]))),
             };
             if !outcome.as_ref().is_err_and(|error| error.status.is_none_or(|status| status >= 500)) {
@@ -198,7 +206,7 @@ impl Registry {
         outcome
     }
 
-    fn read(&self, status: u16, answer: &[u8]) -> Result<Json, RegistryError> {
+    fn read(status: u16, answer: &[u8], login: Option<&Login>) -> Result<Json, RegistryError> {
         let failure = |message: &str| RegistryError::new(Some(status), message);
         let json = if answer.is_empty() { Ok(Json::Null) } else { Json::from_bytes(answer) };
         match status {
@@ -206,7 +214,7 @@ impl Registry {
             300..400 => Err(failure("the registry redirects, which is not followed; configure the final address")),
             _ => {
                 let json = json.unwrap_or(Json::Null);
-                let message = match (json.get("message").and_then(Json::as_str), &self.login) {
+                let message = match (json.get("message").and_then(Json::as_str), login) {
                     (Some(message), Some(login)) => login.hide_in(message),
                     (Some(message), None) => message.to_owned(),
                     (None, _) if status == 401 => "the registry's login is missing or wrong".to_owned(),

@@ -1,6 +1,6 @@
 //! The keys of Confluent's clients that name a registry and a login. No error repeats a value, which may be a secret.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use milena_net::rest;
@@ -24,6 +24,10 @@ impl Login {
         Self { authorization: format!("Basic {}", STANDARD.encode(user_info)), secret }
     }
 
+    pub(super) fn bearer(token: &str) -> Self {
+        Self { authorization: format!("Bearer {token}"), secret: token.to_owned() }
+    }
+
     /// Removes the credentials from a server's message.
     pub(super) fn hide_in(&self, message: &str) -> String {
         let secrets = [self.authorization.rsplit(' ').next().unwrap_or_default(), self.secret.as_str()];
@@ -36,8 +40,6 @@ pub(super) struct Settings {
     /// The addresses, without credentials and without a slash at the end. There is at least one.
     pub(super) urls: Vec<String>,
     pub(super) login: Option<Login>,
-    /// The keys `schema.registry.ssl.*`, as `ssl.*`.
-    pub(super) ssl: BTreeMap<String, String>,
 }
 
 impl Settings {
@@ -65,24 +67,13 @@ impl Settings {
             (None, None) => None,
             (Some(user_info), None) if user_info.contains(':') => Some(Login::basic(user_info)),
             (Some(_), None) => return Err("the registry's login must have the form USER:PASSWORD".to_owned()),
-            (None, Some(token)) if token.bytes().all(|byte| byte.is_ascii_graphic()) => {
-                Some(Login { authorization: format!("Bearer {token}"), secret: token.to_owned() })
-            }
+            (None, Some(token)) if token.bytes().all(|byte| byte.is_ascii_graphic()) => Some(Login::bearer(token)),
             (None, Some(_)) => return Err("bearer.auth.token has a character that no token has".to_owned()),
             (Some(_), Some(_)) => return Err("the registry takes a password or bearer.auth.token, not both".to_owned()),
         };
 
-        let ssl = properties.iter().filter_map(|(key, value)| {
-            Some((format!("ssl.{}", key.strip_prefix("schema.registry.ssl.")?), value.clone()))
-        });
-        Ok(Some(Self { urls: urls.into_iter().map(|(url, _)| url).collect(), login, ssl: ssl.collect() }))
+        Ok(Some(Self { urls: urls.into_iter().map(|(url, _)| url).collect(), login }))
     }
-}
-
-/// Whether a request to this URL is encrypted or stays on this machine.
-pub(super) fn is_private(url: &str) -> bool {
-    let is_loopback = |host: String| host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
-    url.starts_with("https:") || rest::host(url).is_some_and(is_loopback)
 }
 
 /// Separates a URL from the credentials in it.
@@ -122,7 +113,7 @@ mod tests {
     fn credentials_leave_the_url_and_every_message() {
         let settings = read("schema.registry.url=HTTPS://ann:p%40ss@a.test/x/,http://[::1]:1").unwrap().unwrap();
         assert_eq!(settings.urls, ["https://a.test/x", "http://[::1]:1"]);
-        assert!(settings.urls.iter().all(|url| is_private(url)) && !is_private("http://localhost.test"));
+        assert!(settings.urls.iter().all(|url| rest::is_private(url)) && !rest::is_private("http://localhost.test"));
 
         let login = settings.login.unwrap();
         assert_eq!(login.authorization, "Basic YW5uOnBAc3M=");

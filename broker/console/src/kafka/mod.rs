@@ -7,6 +7,7 @@ pub(crate) mod filter;
 pub(crate) mod groups;
 pub(crate) mod log;
 pub(crate) mod produce;
+pub(crate) mod rights;
 pub(crate) mod search;
 pub(crate) mod security;
 pub(crate) mod topics;

@@ -3,6 +3,7 @@
 mod brokers;
 mod clients;
 mod configs;
+mod connectors;
 mod dead_letters;
 mod encoding;
 mod group_actions;
@@ -16,6 +17,7 @@ mod records;
 mod search;
 mod security;
 mod security_actions;
+mod subject_actions;
 mod subjects;
 mod topic;
 mod topic_actions;
@@ -58,6 +60,8 @@ const PAGES: &[(&str, Handler)] = routes! {
     "brokers" => brokers::list,
     "broker" => brokers::show,
     "mirrors" => mirrors::show,
+    "connectors" => connectors::list,
+    "connector" => connectors::show,
 };
 
 const ACTIONS: &[(&str, Handler)] = routes! {
@@ -81,6 +85,11 @@ const ACTIONS: &[(&str, Handler)] = routes! {
     "rebalance" => rebalance::start,
     "decommission" => rebalance::decommission,
     "cancel-moves" => rebalance::cancel,
+    "register-schema" => subject_actions::register,
+    "delete-schema" => subject_actions::delete,
+    "pause-connector" => connectors::pause,
+    "resume-connector" => connectors::resume,
+    "restart-connector" => connectors::restart,
 };
 
 pub(crate) fn is_page(route: &str) -> bool {

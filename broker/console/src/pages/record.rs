@@ -63,6 +63,11 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
                 @if let Some(payload) = payload {
                     span.faint { (bytes(payload.len() as f64)) }
                     @if let Some(label) = &label { (view::badge("plain", label)) }
+                    @let is_decoded = text.is_some() && reading.is_some_and(|it| it.content.is_some());
+                    @if is_decoded || str::from_utf8(payload).is_ok() {
+                        @let source = to("download", &[("part", parameter), ("as", if is_decoded { "json" } else { "" })]);
+                        button.link.with-script type="button" data-copy-from=(source) { "Copy" }
+                    }
                     a href=(to("download", &[("part", parameter)])) download { "Download" }
                 }
                 @if let Some(reading) = reading {
@@ -100,7 +105,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
                         (label)
                     }
                 } }
-                span.faint { (text::time(timestamp)) " UTC" }
+                span.faint { (text::time(timestamp)) " " span.zone { "UTC" } }
                 a href=(to("record", &[])) { "Link" }
                 @match marker {
                     Some(marker) => (view::badge("plain", marker)),

@@ -193,9 +193,7 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
                 a.button.small href=(other("./export")) download { "Export" }
             }
             .head {
-                span {
-                    "Time (UTC)"
-                } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
+                span.zone { "Time (UTC)" } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
             }
             .rows { @for it in &page.rows { (row(topic, it)) } }
             @if page.rows.is_empty() { (none) }

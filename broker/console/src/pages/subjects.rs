@@ -44,7 +44,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
     let rows = html! { @for name in shown { tr { td.wrap { (subject_link(name, "")) } } } };
     let none = view::empty("No subjects", "You see a subject if you may describe its topic.");
     let content = html! {
-        (heading(None, TITLE, html! {}))
+        (heading(None, TITLE, action(visit, "primary", "Register schema", "./register-schema")))
         (view::filter(visit, "Filter subjects", html! {}))
         (view::card("", html! { (view::table(&["Subject"], rows, none)) (pager) }))
     };
@@ -114,7 +114,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         } }
     };
     let content = html! {
-        (heading(Some(("./subjects", TITLE)), Text(name), html! {}))
+        (heading(Some(("./subjects", TITLE)), Text(name), html! {
+            (action(visit, "risky", "Delete", &link("delete-schema", &[("name", name)])))
+            (action(visit, "primary", "New version", &link("register-schema", &[("name", name)])))
+        }))
         section.card.figures {
             (view::figure("Version", version))
             (view::figure("Id", Text(&shown.id)))
@@ -216,12 +219,16 @@ impl Write for Limited {
     }
 }
 
-fn items(list: &Json) -> &[Json] {
+pub(super) fn items(list: &Json) -> &[Json] {
     list.as_array().unwrap_or_default()
 }
 
-fn subject_and_version(object: &Json) -> Option<(&str, i32)> {
+pub(super) fn subject_and_version(object: &Json) -> Option<(&str, i32)> {
     Some((object.get("subject")?.as_str()?, object.get("version")?.as_number()?))
+}
+
+fn action(visit: &Visit<'_>, style: &str, label: &str, link: &str) -> Markup {
+    html! { @if visit.may_change_schemas { (view::action(visit, style, label, link)) } }
 }
 
 /// An empty version means the newest.

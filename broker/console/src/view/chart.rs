@@ -32,7 +32,7 @@ pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String)
         let at = |Series(name, points): &Series<'_>| {
             points.iter().find(|point| point.0 == time).map(|point| format!("\n{name}: {}", unit(point.1)))
         };
-        clock(time) + &series.iter().filter_map(at).collect::<String>()
+        clock(time) + " UTC" + &series.iter().filter_map(at).collect::<String>()
     };
 
     html! {
@@ -60,7 +60,10 @@ pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String)
                             line.tip x1=(at) x2=(at) y1="0" y2="1000" { title { (tip(*time)) } }
                         }
                     }
-                    .times { span { (clock(first)) } span { (clock(last)) " UTC" } }
+                    .times {
+                        time title=(first) { (clock(first)) }
+                        span { time title=(last) { (clock(last)) } " " span.zone { "UTC" } }
+                    }
                 }
             } @else {
                 p.empty { "No samples yet." }

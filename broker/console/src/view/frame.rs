@@ -3,10 +3,10 @@
 use maud::{DOCTYPE, Markup, Render, html};
 
 use super::text::{Lines, Text};
-use crate::visit::Visit;
+use crate::visit::{Visit, link};
 
 /// The navigation entries: route, label, child routes, and an icon as an SVG path in a 24 by 24 box.
-const SECTIONS: [(&str, &str, &[&str], &str); 7] = [
+const SECTIONS: [(&str, &str, &[&str], &str); 8] = [
     ("", "Overview", &["mirrors"], "M3 12h4l3-8 4 16 3-8h4"),
     ("topics", "Topics", &["topic", "record"], "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
     ("subjects", "Schemas", &["subject"], "M6 3h8l5 5v13H6zM14 3v5h5M9 13h7M9 17h7"),
@@ -17,13 +17,14 @@ const SECTIONS: [(&str, &str, &[&str], &str); 7] = [
         "M9 11a3.5 3.5 0 100-7 3.5 3.5 0 000 7zM2.5 20a6.5 6.5 0 0113 0M16 4.3a3.5 3.5 0 010 6.4\
          M18 14.5a6.5 6.5 0 013.5 5.5",
     ),
+    ("connectors", "Connect", &["connector"], "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4"),
     ("clients", "Clients", &[], "M9 3v5M15 3v5M6 8h12v4a6 6 0 01-12 0zM12 18v3"),
     ("security", "Security", &[], "M12 3l8 3v6c0 4.5-3.5 7.5-8 9-4.5-1.5-8-4.5-8-9V6zM9 12l2 2 4-4"),
     ("brokers", "Brokers", &["broker"], "M4 4h16v7H4zM4 13h16v7H4zM7.5 7.5h.01M7.5 16.5h.01"),
 ];
 
 /// The message after each action. A link names only the action, so it cannot inject its own text.
-const REPORTS: [(&str, &str); 20] = [
+const REPORTS: [(&str, &str); 25] = [
     ("create-topic", "The topic was created."),
     ("configure-topic", "The config was changed."),
     ("add-partitions", "The partitions were added."),
@@ -44,6 +45,11 @@ const REPORTS: [(&str, &str); 20] = [
     ("rebalance", "The rebalance has begun."),
     ("decommission", "The decommission has begun."),
     ("cancel-moves", "The moves were cancelled."),
+    ("register-schema", "The schema was registered."),
+    ("delete-schema", "The schema was deleted."),
+    ("pause-connector", "The connector is pausing."),
+    ("resume-connector", "The connector is resuming."),
+    ("restart-connector", "The restart has begun."),
 ];
 
 /// Renders a page that the script refreshes.
@@ -79,8 +85,13 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
     let mut done = visit.text("done").split('.');
     let report = done.next().and_then(|done| REPORTS.iter().find(|(action, _)| *action == done));
     let place: Vec<i64> = done.take(2).filter_map(|number| number.parse().ok()).collect();
-    let sections = SECTIONS.into_iter().filter(|(route, ..)| *route != "subjects" || visit.account.registry.is_some());
+    let sections = SECTIONS.into_iter().filter(|(route, ..)| match *route {
+        "subjects" => visit.account.registry.is_some(),
+        "connectors" => visit.connect.is_some(),
+        _ => true,
+    });
     let body = html! {
+        button.button.skip.with-script type="button" data-skip { "Skip to the first row" }
         aside {
             a.brand href="./" { img src="icon.svg" alt=""; "Milena" }
             form.search action="./search" role="search" {
@@ -97,6 +108,7 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
                 }
             }
             footer {
+                button.button.small.with-script type="button" aria-pressed="false" data-local { "Local time" }
                 @if !visit.may_change { (super::badge("plain", "read-only")) }
                 @if let Some(user) = visit.user {
                     form method="post" action="./logout" { span { (Text(user)) } button.button.small { "Log out" } }
@@ -114,19 +126,32 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
     document(title, "console", body)
 }
 
-pub(crate) fn login(next: &str, user: &str, problem: Option<&str>) -> Markup {
+/// Renders the entrance. `user` is `None` if the cluster takes no passwords.
+pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem: Option<&str>) -> Markup {
     let form = html! {
         form.card method="post" action="./login" {
             span.brand { img src="icon.svg" alt=""; "Milena" }
-            p.faint { "Log in with your Kafka user. You can do here what your ACLs allow." }
-            input type="hidden" name="next" value=(next);
-            label.field { span { "User" } input name="user" value=(Text(user)) autocomplete="username" autofocus; }
-            label.field { span { "Password" } input name="password" type="password" autocomplete="current-password"; }
+            p.faint { @if !has_provider { "Log in with your Kafka user. " } "You can do here what your ACLs allow." }
+            @if has_provider {
+                a.button.primary href=(link("sign-in", &[("next", next)])) { "Sign in with your company's account" }
+            }
+            @if let Some(user) = user {
+                input type="hidden" name="next" value=(next);
+                label.field { span { "User" } input name="user" value=(Text(user)) autocomplete="username" autofocus; }
+                label.field { span { "Password" } input name="password" type="password" autocomplete="current-password"; }
+            }
             @if let Some(problem) = problem { p.notice.bad role="alert" { (Lines(problem)) } }
-            button.button.primary { "Log in" }
+            @if user.is_some() { button.button.primary[!has_provider] { "Log in" } }
         }
     };
     document("Log in", "entrance", form)
+}
+
+/// Renders the page that leads on to the sign-out of the identity provider.
+pub(crate) fn signed_out(url: &str) -> Markup {
+    let content =
+        html! { .empty { strong { "You have logged out" } a href=(url) { "Sign out at your provider, too" } } };
+    document("Logged out", "entrance", super::card("", content))
 }
 
 pub(crate) fn token_needed() -> Markup {

@@ -15,12 +15,15 @@ use crate::visit::Visit;
 use text::{Lines, count};
 
 const ROWS_PER_PAGE: usize = 50;
+/// The script sorts a table, so a sorted one has all its rows on one page, up to this number.
+const SORTED_ROWS_PER_PAGE: usize = 5000;
 
 /// Serves the style sheet, the script or the icon.
 pub(crate) fn asset(route: &str) -> Option<Response> {
     let (content_type, content) = match route {
         "console.css" => ("text/css; charset=utf-8", include_str!("../../assets/console.css")),
         "console.js" => ("text/javascript; charset=utf-8", include_str!("../../assets/console.js")),
+        "reading.js" => ("text/javascript; charset=utf-8", include_str!("../../assets/reading.js")),
         "icon.svg" => ("image/svg+xml", include_str!("../../assets/icon.svg")),
         _ => return None,
     };
@@ -38,7 +41,10 @@ pub(crate) fn status_of(error: &Error) -> u16 {
         403
     } else if is(&["NotFoundException", "UnknownTopicOrPartitionException", "InvalidTopicException"]) {
         404
-    } else if error.is_retriable || is(&["TimeoutException", "AuthenticationException", "SchemaRegistryException"]) {
+    } else if error.is_retriable
+        || is(&["TimeoutException", "AuthenticationException", "SchemaRegistryException"])
+        || error.class == "ConnectException"
+    {
         502
     } else {
         400
@@ -51,6 +57,7 @@ pub(crate) fn failure(error: &Error) -> Markup {
         403 => "You lack the permission to see this",
         404 => "Not found",
         502 if error.class.ends_with("SchemaRegistryException") => "The schema registry cannot be read",
+        502 if error.class == "ConnectException" => "Kafka Connect cannot be read",
         502 => "The cluster does not answer",
         _ => "This is not available",
     };
@@ -158,9 +165,10 @@ pub(crate) fn select(visit: &Visit<'_>, name: &str, options: &[(&str, &str)]) ->
 
 /// Returns the rows of the requested page, and links to the previous and next pages.
 pub(crate) fn paged<'a, T>(visit: &Visit<'_>, rows: &'a [T]) -> (&'a [T], Markup) {
-    let pages = rows.len().div_ceil(ROWS_PER_PAGE).max(1);
+    let size = if visit.text("by").is_empty() { ROWS_PER_PAGE } else { SORTED_ROWS_PER_PAGE };
+    let pages = rows.len().div_ceil(size).max(1);
     let page = visit.text("page").parse().unwrap_or(1).clamp(1, pages);
-    let (start, end) = ((page - 1) * ROWS_PER_PAGE, rows.len().min(page * ROWS_PER_PAGE));
+    let (start, end) = ((page - 1) * size, rows.len().min(page * size));
     let to = |page: usize| visit.link_with(&[("page", &page.to_string())]);
     let pager = html! {
         @if pages > 1 {

@@ -14,6 +14,8 @@ use super::jwt::{Jwt, decode};
 use crate::jaas::Modules;
 use crate::settings::{ConfigError, Settings};
 
+const UNKNOWN_KEY: &str = "the token is signed with an unknown key";
+
 /// The keys of one listener. The owner of the listener fetches them and calls [`replace`](Self::replace).
 #[derive(Debug)]
 pub struct Jwks {
@@ -25,7 +27,7 @@ pub struct Jwks {
     pub backoff: Duration,
     /// The longest such pause.
     pub backoff_max: Duration,
-    keys: RwLock<Vec<Key>>,
+    keys: RwLock<KeySet>,
     has_missed: AtomicBool,
 }
 
@@ -45,10 +47,8 @@ impl Jwks {
     /// Takes the keys of a document and returns how many are usable. After an error the old keys stay. A set without usable
     /// keys is no error: as in Kafka, a provider can withdraw all its keys.
     pub fn replace(&self, document: &[u8]) -> Result<usize, &'static str> {
-        let document: Value = serde_json::from_slice(document).unwrap_or_default();
-        let keys = document["keys"].as_array().ok_or("it is no JSON Web Key Set")?;
-        let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
-        let count = keys.len();
+        let keys = KeySet::parse(document)?;
+        let count = keys.0.len();
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
         Ok(count)
     }
@@ -59,13 +59,27 @@ impl Jwks {
     }
 
     pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), &'static str> {
-        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        let verdict = self.keys.read().unwrap_or_else(PoisonError::into_inner).verify(jwt);
+        self.has_missed.fetch_or(verdict == Err(UNKNOWN_KEY), Ordering::Relaxed);
+        verdict
+    }
+}
+
+/// The usable keys of one document.
+#[derive(Debug, Default)]
+pub(super) struct KeySet(Vec<Key>);
+
+impl KeySet {
+    pub(super) fn parse(document: &[u8]) -> Result<Self, &'static str> {
+        let document: Value = serde_json::from_slice(document).unwrap_or_default();
+        let keys = document["keys"].as_array().ok_or("it is no JSON Web Key Set")?;
+        Ok(Self(keys.iter().filter_map(Key::parse).collect()))
+    }
+
+    pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), &'static str> {
         let id = jwt.header["kid"].as_str();
-        let mut named = keys.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
-        if named.peek().is_none() {
-            self.has_missed.store(true, Ordering::Relaxed);
-            return Err("the token is signed with an unknown key");
-        }
+        let mut named = self.0.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
+        named.peek().ok_or(UNKNOWN_KEY)?;
         named.any(|key| key.verifies(jwt)).then_some(()).ok_or("the token has no valid signature")
     }
 }

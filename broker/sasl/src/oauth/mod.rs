@@ -12,6 +12,7 @@ mod endpoint;
 mod failure;
 mod jwks;
 mod jwt;
+pub mod openid;
 mod provider;
 mod signed;
 pub(crate) mod unsigned;

@@ -1,12 +1,14 @@
 //! Drives headless Chromium through the DevTools protocol on a pipe.
 
 use std::{
+    env, fs,
     io::{BufRead, BufReader, Write},
     path::Path,
     process::{ChildStdin, ChildStdout, Command, Stdio},
     thread,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use milena_test_nodes::until;
 use serde_json::{Value, json};
 
@@ -48,7 +50,7 @@ impl Browser {
     }
 
     /// Calls a DevTools method. Returns null if the call fails, which can happen while a page loads.
-    fn call(&mut self, method: &str, parameters: Value) -> Value {
+    pub(crate) fn call(&mut self, method: &str, parameters: Value) -> Value {
         self.calls += 1;
         let mut call = json!({"id": self.calls, "method": method, "params": parameters});
         if let Some(session) = &self.session {
@@ -120,6 +122,40 @@ impl Browser {
     #[track_caller]
     pub(crate) fn follow(&mut self, selector: &str, text: &str) {
         self.leave(|browser| browser.click(selector, text));
+    }
+
+    /// Presses a key that has a letter, or Enter or Tab.
+    pub(crate) fn press(&mut self, key: &str) {
+        let (text, code) = match key {
+            "Enter" => ("\r", 13),
+            "Tab" => ("", 9),
+            letter => (letter, 0),
+        };
+        for kind in ["keyDown", "keyUp"] {
+            self.call(
+                "Input.dispatchKeyEvent",
+                json!({"type": kind, "key": key, "text": text, "windowsVirtualKeyCode": code}),
+            );
+        }
+    }
+
+    /// Checks that the page fits a phone. `MILENA_SCREENSHOTS` names a folder for its pictures: wide and narrow, light and dark.
+    #[track_caller]
+    pub(crate) fn look(&mut self, name: &str) {
+        for (width, scheme) in [(1280, "light"), (1280, "dark"), (390, "dark"), (390, "light")] {
+            let size = json!({"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false});
+            self.call("Emulation.setDeviceMetricsOverride", size);
+            self.call(
+                "Emulation.setEmulatedMedia",
+                json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]}),
+            );
+            self.wait(&format!("innerWidth == {width} && document.documentElement.scrollWidth <= innerWidth"));
+            if let Some(folder) = env::var_os("MILENA_SCREENSHOTS") {
+                let picture = STANDARD.decode(self.call("Page.captureScreenshot", json!({}))["data"].as_str().unwrap());
+                fs::write(Path::new(&folder).join(format!("{name}-{width}-{scheme}.png")), picture.unwrap()).unwrap();
+            }
+        }
+        self.call("Emulation.clearDeviceMetricsOverride", json!({}));
     }
 
     /// Replaces the value of a field.

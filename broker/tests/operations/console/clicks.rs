@@ -22,10 +22,7 @@ fn every_action_works_in_a_browser() {
     let console = start(&keys(), None, secured.cluster()).unwrap();
     let (nodes, browser) = (&secured.nodes, &mut Browser::start(secured.nodes.dir()));
 
-    browser.open(&format!("{}topics", console.url()));
-    browser.fill("[name=user]", "admin");
-    browser.fill("[name=password]", PASSWORD);
-    browser.follow("button", "Log in");
+    log_in(browser, &format!("{}topics", console.url()));
     browser.wait_for_text("main", "No topics yet");
 
     // A link in another site, such as a ticket, finds the user logged in.
@@ -80,6 +77,14 @@ fn a_slow_decommission_keeps_other_sessions_out_and_can_be_cancelled() {
     browser.wait_for_text("main", "The decommission has finished");
     until_output(&nodes, "topics --describe --topic t", "Replicas: 2", false);
     assert_eq!(consume(&nodes, "t").lines().count(), 200);
+}
+
+/// Opens a page as the user `admin`.
+pub(crate) fn log_in(browser: &mut Browser, url: &str) {
+    browser.open(url);
+    browser.fill("[name=user]", "admin");
+    browser.fill("[name=password]", PASSWORD);
+    browser.follow("button", "Log in");
 }
 
 /// Opens the dialog of an action, and fills its fields.

@@ -3,11 +3,15 @@
 mod browser;
 mod clicks;
 mod commands;
+mod connect;
 mod groups;
 mod hard_logs;
 mod http;
 mod mirrors;
 mod reading;
 mod safety;
+mod schema_changes;
 mod schemas;
 mod setup;
+mod sign_in;
+mod tables;

@@ -20,8 +20,8 @@ use milena_tls::Tls;
 use super::{
     http::Http,
     setup::{
-        CHANGES, PARAMETERS, PASSWORD, Secured, cluster, consume, fill, kcat, keys, open_console, produce, routes,
-        state, views,
+        CHANGES, OF_OTHER_SERVERS, PARAMETERS, PASSWORD, Secured, cluster, consume, fill, kcat, keys, open_console,
+        produce, routes, state, views,
     },
 };
 
@@ -42,7 +42,7 @@ impl Write for Log {
 /// Tries every action, and expects one of these statuses.
 #[track_caller]
 fn try_all(http: &Http, statuses: &[u16]) {
-    assert_eq!(CHANGES.len() + 2, routes("ACTIONS").len());
+    assert_eq!(CHANGES.len() + OF_OTHER_SERVERS.len() + 2, routes("ACTIONS").len());
     for (route, fields) in CHANGES {
         let answer = http.act(&format!("{route}?{PARAMETERS}"), fields);
         assert!(statuses.contains(&answer.status), "{route}: {answer:?}");

@@ -34,6 +34,11 @@ pub(crate) struct Secured {
 
 impl Secured {
     pub(crate) fn start(count: i32) -> Self {
+        Self::start_with(count, "")
+    }
+
+    /// `more` are further properties of all nodes.
+    pub(crate) fn start_with(count: i32, more: &str) -> Self {
         let mut nodes = Nodes::new(count, Voters::Fixed);
         let module = "sasl.jaas.config=org.apache.kafka.common.security";
         nodes.set_all(&format!(
@@ -45,6 +50,7 @@ impl Secured {
              listener.name.users.plain.{module}.plain.PlainLoginModule required \
              user_admin={PASSWORD} user_nobody={PASSWORD};"
         ));
+        nodes.set_all(more);
         let addresses: Vec<_> = (1..=count).map(|id| nodes.add_listener(id, "USERS", "SASL_PLAINTEXT")).collect();
         nodes.start_all();
         Self { nodes, address: addresses.join(",") }
@@ -101,6 +107,10 @@ pub(crate) const CHANGES: [(&str, &[(&str, &str)]); 18] = [
     ("configure-broker", &[("node", "1"), ("key", "log.retention.ms"), ("value", "999999999"), ("confirm", "1")]),
     ("cancel-moves", &[("confirm", "cancel")]),
 ];
+
+/// The actions that need a schema registry or a worker of Connect. They have tests of their own, and no command.
+pub(crate) const OF_OTHER_SERVERS: [&str; 5] =
+    ["register-schema", "delete-schema", "pause-connector", "resume-connector", "restart-connector"];
 
 /// Returns every route of the list `PAGES` or `ACTIONS` in the source.
 pub(crate) fn routes(list: &str) -> Vec<&'static str> {

@@ -1,0 +1,142 @@
+//! The connectors of a Kafka Connect cluster, from the REST API of its workers.
+//!
+//! A worker tells everybody all configs, with their passwords. Only this module sees them: a [`Connector`] has none.
+
+mod secrets;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use milena_client::{Error, registry::escaped};
+use milena_net::rest;
+use milena_sasl::JvmOptions;
+use serde_json::Value;
+
+use crate::service::{Service, check_keys, value};
+use secrets::Config;
+
+const PREFIX: &str = "connect.";
+const LOGIN: &str = "basic.auth.user.info";
+const READ_TIME: Duration = Duration::from_secs(5);
+const CHANGE_TIME: Duration = Duration::from_secs(30);
+
+/// The workers of one Connect cluster.
+#[derive(Clone, Debug)]
+pub struct Connect {
+    service: Service,
+    urls: Vec<String>,
+}
+
+pub(crate) struct Connector {
+    pub(crate) name: String,
+    pub(crate) is_sink: bool,
+    pub(crate) status: Status,
+    pub(crate) tasks: BTreeMap<i64, Status>,
+    /// The consumer group of a sink.
+    pub(crate) group: String,
+    /// Each key of the config, and its value if that cannot be a secret.
+    pub(crate) config: BTreeMap<String, Option<String>>,
+}
+
+/// How a connector or a task fares.
+pub(crate) struct Status {
+    /// Such as `RUNNING`.
+    pub(crate) state: String,
+    pub(crate) worker: String,
+    /// The exceptions of its failure, without the values of the config.
+    pub(crate) error: Option<String>,
+}
+
+/// What the console asks a worker to do with a connector.
+#[derive(Clone, Copy)]
+pub(crate) enum Order {
+    Pause,
+    Resume,
+    Restart { only_failed: bool },
+    RestartTask(i64),
+}
+
+impl Connect {
+    /// Reads the keys `connect.*`. Returns `None` if they name no worker.
+    ///
+    /// # Errors
+    /// Fails if a key is unknown or a value cannot be used.
+    pub fn read(properties: &BTreeMap<String, String>, jvm: &JvmOptions) -> Result<Option<Self>, String> {
+        let Some(list) = value(properties, "connect.url") else { return Ok(None) };
+        check_keys(properties, PREFIX, &["url", LOGIN])?;
+        let urls: Vec<String> = list.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
+        let has_scheme = |url: &String| url.starts_with("http://") || url.starts_with("https://");
+        if !urls.iter().all(|url| has_scheme(url) && rest::host(url).is_some() && !url.contains(['@', '?', '#'])) {
+            return Err(format!("{PREFIX}url must have the form http[s]://HOST[:PORT][/PATH],…"));
+        }
+
+        let service = Service::new(&urls, (properties, PREFIX), jvm, "application/json")?;
+        match value(properties, &format!("{PREFIX}{LOGIN}")) {
+            Some(login) if login.contains(':') => Ok(Some(Self { service: service.with_login(login), urls })),
+            Some(_) => Err(format!("{PREFIX}{LOGIN} must have the form USER:PASSWORD")),
+            None => Ok(Some(Self { service, urls })),
+        }
+    }
+
+    /// Returns all connectors, sorted by name.
+    pub(crate) async fn connectors(&self) -> Result<Vec<Connector>, Error> {
+        let answer = self.send("GET", "/connectors?expand=status&expand=info", READ_TIME).await?;
+        let all = answer.as_object().ok_or_else(|| failure("The answer is not that of Kafka Connect 2.3 or later."))?;
+        let mut connectors: Vec<_> = all.iter().map(|(name, answer)| Connector::read(name, answer)).collect();
+        connectors.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(connectors)
+    }
+
+    pub(crate) async fn order(&self, name: &str, order: Order) -> Result<(), Error> {
+        let (method, end) = match order {
+            Order::Pause => ("PUT", "pause".to_owned()),
+            Order::Resume => ("PUT", "resume".to_owned()),
+            Order::Restart { only_failed } => ("POST", format!("restart?includeTasks=true&onlyFailed={only_failed}")),
+            Order::RestartTask(task) => ("POST", format!("tasks/{task}/restart")),
+        };
+        self.send(method, &format!("/connectors/{}/{end}", escaped(name)), CHANGE_TIME).await.map(drop)
+    }
+
+    /// Asks the first worker that answers. The worker's own message may repeat a config, so no error has it.
+    async fn send(&self, method: &'static str, path: &str, time: Duration) -> Result<Value, Error> {
+        let mut reasons = Vec::new();
+        for url in &self.urls {
+            let body = (method != "GET").then(String::new);
+            match self.service.send(method, &format!("{url}{path}"), body, time).await {
+                Ok((200..300, answer)) => return Ok(answer),
+                Ok((401 | 403, _)) => {
+                    return Err(failure("The worker refuses the login in connect.basic.auth.user.info."));
+                }
+                Ok((409, _)) => return Err(failure("The workers are rebalancing. Try again in a moment.")),
+                Ok((status, _)) => reasons.push(format!("{url} answers with HTTP status {status}.")),
+                Err(reason) => reasons.push(format!("No answer from {url}: {reason}.")),
+            }
+        }
+        Err(failure(&reasons.join("\n")))
+    }
+}
+
+impl Connector {
+    fn read(name: &str, answer: &Value) -> Self {
+        let (config, status) = (Config::new(&answer["info"]["config"]), &answer["status"]);
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let read = |status: &Value| Status {
+            state: text(&status["state"]),
+            worker: text(&status["worker_id"]),
+            error: status["trace"].as_str().map(|trace| config.exceptions_in(trace)),
+        };
+        let tasks = status["tasks"].as_array().into_iter().flatten();
+        let (config_values, own_group) = (config.public(), "consumer.override.group.id");
+        Self {
+            name: name.to_owned(),
+            is_sink: status["type"] == "sink",
+            status: read(&status["connector"]),
+            tasks: tasks.filter_map(|task| Some((task["id"].as_i64()?, read(task)))).collect(),
+            group: config_values.get(own_group).cloned().flatten().unwrap_or_else(|| format!("connect-{name}")),
+            config: config_values,
+        }
+    }
+}
+
+fn failure(message: &str) -> Error {
+    Error::local("ConnectException", message)
+}

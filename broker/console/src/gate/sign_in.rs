@@ -1,0 +1,83 @@
+//! The routes by which a user with an identity provider enters and leaves.
+
+use std::rc::Rc;
+
+use milena_http::{Request, Response};
+use milena_sasl::Login;
+
+use super::{Gate, HOST_ACL, cookie_of, own_page};
+use crate::{
+    oidc::{Failure, Oidc},
+    sessions,
+    view::{self, frame, text::Text},
+    visit::{Account, Fields, LOGGER, redirect},
+};
+
+/// How long a user may take at the provider.
+const SIGN_IN_SECONDS: u32 = 600;
+/// Maximum size of the link in the cookie. Browsers drop a cookie of more than 4 KiB.
+const NEXT_BYTES_MAX: usize = 1200;
+const TOKEN_REFUSED: &str = "The brokers refuse the token of your provider. Their log says why. Its issuer and its audience \
+                             must be those in sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience.";
+
+impl Gate {
+    /// Sends the browser to the provider.
+    pub(super) async fn begin_sign_in(&self, oidc: &Oidc, request: &Request, fields: &Fields) -> Response {
+        let (link, secret) = (self.policy.link(), sessions::secret());
+        let next = Some(fields.text("next")).filter(|next| next.len() <= NEXT_BYTES_MAX).unwrap_or_default();
+        // The browser returns to the console's own address, and brings only the cookies of that host.
+        if !self.policy.is_at_link(request.header("host").unwrap_or_default()) {
+            return redirect(&format!("{link}{}", &crate::visit::link("sign-in", &[("next", next)])[2..]));
+        }
+        match oidc.begin(&link, &secret).await {
+            Ok(url) => {
+                let value =
+                    format!("{secret}.{}", form_urlencoded::byte_serialize(next.as_bytes()).collect::<String>());
+                redirect(&url).with_header("set-cookie", self.sign_in_cookie(&value, SIGN_IN_SECONDS))
+            }
+            Err(failure) => self.not_signed_in(request, next, &failure),
+        }
+    }
+
+    /// Takes the provider's answer, and begins a session if the brokers accept the token.
+    pub(super) async fn finish_sign_in(&self, oidc: &Oidc, request: &Request) -> Response {
+        let cookie = cookie_of(request, &format!("{}-sign-in", self.cookie_name()));
+        let (secret, next) = cookie.split_once('.').unwrap_or_default();
+        let next = form_urlencoded::parse(next.as_bytes()).next().unwrap_or_default().0;
+        let grant = match oidc.finish(&self.policy.link(), secret, request).await {
+            Ok(grant) => grant,
+            Err(failure) => return self.not_signed_in(request, &next, &failure),
+        };
+
+        let (user, peer) = (grant.user.clone(), request.peer.ip());
+        let pool = self.shared.pool.with_login(Login::of_bearer(grant.bearer.clone()));
+        match pool.read(async |client| client.metadata(Some(&[])).await).await {
+            Err(_) if pool.is_refused() => return self.entrance(401, &next, "", Some(TOKEN_REFUSED)),
+            Err(error) => return self.entrance(502, &next, "", Some(&error.message)),
+            Ok(_) if (self.has_host_acl)(&format!("User:{user}")) => {
+                return self.entrance(403, &next, "", Some(HOST_ACL));
+            }
+            Ok(_) => tracing::info!(target: LOGGER, "User {} signed in from {peer}", Text(&user)),
+        }
+        let registry = self.schemas.as_ref().map(|schemas| schemas.client_with(&grant.bearer));
+        let account = Account { grant: Some(grant), ..Account::new(pool, registry) };
+        self.begin(&user, account, &own_page(&next)).with_header("set-cookie", self.sign_in_cookie("", 0))
+    }
+
+    /// The answer to a logout. The content security policy forbids a form to redirect to the provider, so a page does that.
+    pub(super) fn after_logout(&self, account: &Rc<Account>) -> Response {
+        match account.grant.as_ref().and_then(|grant| grant.sign_out(&self.policy.link())) {
+            Some(url) => view::html(200, frame::signed_out(&url)).with_header("refresh", format!("0; url={url}")),
+            None => redirect("./"),
+        }
+    }
+
+    fn not_signed_in(&self, request: &Request, next: &str, Failure { reason, is_outage }: &Failure) -> Response {
+        tracing::info!(target: LOGGER, "A sign-in from {} failed: {reason}", request.peer.ip());
+        self.entrance(if *is_outage { 502 } else { 401 }, next, "", Some(&format!("The sign-in has failed: {reason}.")))
+    }
+
+    fn sign_in_cookie(&self, value: &str, seconds: u32) -> String {
+        format!("{}-sign-in={value}; {}; Max-Age={seconds}", self.cookie_name(), self.cookie_attributes())
+    }
+}

@@ -1,0 +1,187 @@
+//! Sign-in with OpenID Connect: the authorization code flow with PKCE.
+//!
+//! A sign-in that has begun lives only in a cookie, so strangers cannot fill the console's memory. The state, the nonce and the
+//! code verifier all derive from the secret in that cookie.
+
+mod grant;
+mod provider;
+
+use std::{collections::BTreeMap, fmt, rc::Rc};
+
+use milena_http::Request;
+use milena_net::rest::is_private;
+use milena_sasl::{JvmOptions, oauth::openid::challenge};
+
+use crate::{
+    service::{Properties, Service, check_keys, value},
+    sessions::is_same,
+};
+pub(crate) use grant::Grant;
+use provider::Provider;
+
+const PREFIX: &str = "oidc.";
+const KEYS: [&str; 6] = ["issuer", "client.id", "client.secret", "scope", "parameters", "token"];
+const USER_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
+/// The route to which the provider sends the browser back.
+pub(crate) const CALLBACK: &str = "signed-in";
+
+/// The identity provider of a console.
+#[derive(Clone)]
+pub struct Oidc {
+    service: Service,
+    issuer: String,
+    client_id: String,
+    client_secret: Option<String>,
+    scope: String,
+    /// More parameters of the authorization request, such as an audience.
+    parameters: Vec<(String, String)>,
+    /// Whether brokers get the ID token instead of the access token.
+    sends_id_token: bool,
+    /// The claim from which brokers read the user.
+    user_claim: String,
+}
+
+/// Why a sign-in or a refresh has failed. The reason has no token and no secret.
+pub(crate) struct Failure {
+    pub(crate) reason: String,
+    /// Whether the provider has not answered.
+    pub(crate) is_outage: bool,
+}
+
+impl Failure {
+    fn refused(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), is_outage: false }
+    }
+}
+
+impl Oidc {
+    /// Reads the keys `oidc.*`. `listener` has the SASL keys of the brokers. Returns `None` if no such key is set.
+    ///
+    /// # Errors
+    /// Fails if a key is missing or unknown, or tokens would not be encrypted.
+    pub fn read(
+        properties: &BTreeMap<String, String>,
+        listener: &BTreeMap<String, String>,
+        jvm: &JvmOptions,
+    ) -> Result<Option<Self>, String> {
+        if !properties.keys().any(|key| key.starts_with(PREFIX)) {
+            return Ok(None);
+        }
+        check_keys(properties, PREFIX, &KEYS)?;
+        let get = |name: &str| value(properties, &format!("{PREFIX}{name}")).map(str::to_owned);
+        let required = |name: &str| get(name).ok_or_else(|| format!("{PREFIX}{name} is missing"));
+        let (issuer, scope) = (required("issuer")?, get("scope").unwrap_or_else(|| "openid profile email".to_owned()));
+        if !is_private(&issuer) {
+            return Err(format!("{PREFIX}issuer needs https, or a loopback address"));
+        }
+        if !scope.split(' ').any(|word| word == "openid") {
+            return Err(format!("{PREFIX}scope must have the word openid, and spaces between its words"));
+        }
+        let sends_id_token = match get("token").as_deref() {
+            None | Some("access") => false,
+            Some("id") => true,
+            Some(_) => return Err(format!("{PREFIX}token must be access or id")),
+        };
+
+        let urls = std::slice::from_ref(&issuer);
+        Ok(Some(Self {
+            service: Service::new(urls, (properties, PREFIX), jvm, "application/x-www-form-urlencoded")?,
+            client_id: required("client.id")?,
+            client_secret: get("client.secret"),
+            parameters: form_urlencoded::parse(get("parameters").unwrap_or_default().as_bytes()).into_owned().collect(),
+            user_claim: user_claim(listener).to_owned(),
+            issuer,
+            scope,
+            sends_id_token,
+        }))
+    }
+
+    /// Returns the address at which the browser signs in. `link` is that of the console, and `secret` that of the cookie.
+    pub(crate) async fn begin(&self, link: &str, secret: &str) -> Result<String, Failure> {
+        let provider = Provider::discover(self).await?;
+        let own = [
+            ("response_type", "code"),
+            ("client_id", &self.client_id),
+            ("redirect_uri", &format!("{link}{CALLBACK}")),
+            ("scope", &self.scope),
+            ("state", &derived("state", secret)),
+            ("nonce", &derived("nonce", secret)),
+            ("code_challenge", &challenge(&derived("verifier", secret))),
+            ("code_challenge_method", "S256"),
+        ];
+        let more = self.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let more = more.filter(|(name, _)| own.iter().all(|(taken, _)| taken != name));
+        Ok(with_query(&provider.authorization, own.iter().copied().chain(more)))
+    }
+
+    /// Checks what the browser brings back from the provider, and exchanges its code for tokens.
+    pub(crate) async fn finish(&self, link: &str, secret: &str, answer: &Request) -> Result<Rc<Grant>, Failure> {
+        let text = |name| answer.parameter(name).unwrap_or_default();
+        if secret.is_empty() || !is_same(&derived("state", secret), &text("state")) {
+            return Err(Failure::refused("this browser has not begun it, or it has taken too long"));
+        }
+        if answer.parameter("iss").is_some_and(|issuer| issuer != self.issuer) {
+            return Err(Failure::refused("the answer is of another issuer"));
+        }
+        if let Some(error) = answer.parameter("error") {
+            return Err(provider::refusal(&error, &text("error_description")));
+        }
+
+        let provider = Provider::discover(self).await?;
+        let form = [
+            ("grant_type", "authorization_code"),
+            ("code", &text("code")),
+            ("redirect_uri", &format!("{link}{CALLBACK}")),
+            ("code_verifier", &derived("verifier", secret)),
+        ];
+        let tokens = provider.tokens(&form, Some(&derived("nonce", secret))).await?;
+        Ok(Grant::begin(provider, tokens))
+    }
+}
+
+impl fmt::Debug for Oidc {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Oidc").field("issuer", &self.issuer).finish_non_exhaustive()
+    }
+}
+
+fn user_claim(listener: &Properties) -> &str {
+    value(listener, &format!("oauthbearer.{USER_CLAIM}")).or_else(|| value(listener, USER_CLAIM)).unwrap_or("sub")
+}
+
+/// No derived value reveals the secret or another value.
+fn derived(purpose: &str, secret: &str) -> String {
+    challenge(&format!("{purpose} {secret}"))
+}
+
+fn with_query<'a>(url: &str, parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
+    format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_that_cannot_be_used_is_refused() {
+        let read = |lines: &str| {
+            let pairs = lines.split(' ').filter_map(|line| line.split_once('='));
+            let properties = pairs.map(|(key, value)| (format!("{PREFIX}{key}"), value.to_owned())).collect();
+            Oidc::read(&properties, &BTreeMap::new(), &JvmOptions::default())
+        };
+        assert!(read("").unwrap().is_none());
+        let sound = read("issuer=http://127.0.0.1:1 client.id=a client.secret=hush").unwrap().unwrap();
+        assert!(!format!("{sound:?}").contains("hush"));
+        for (lines, reason) in [
+            ("client.id=a", "oidc.issuer is missing"),
+            ("issuer=http://127.0.0.1:1", "oidc.client.id is missing"),
+            ("issuer=http://login.test client.id=a", "needs https"),
+            ("issuer=http://127.0.0.1:1 client.id=a scope=openid,email", "the word openid"),
+            ("issuer=http://127.0.0.1:1 client.id=a token=both", "access or id"),
+            ("issuer=http://127.0.0.1:1 client.id=a secret=hush", "oidc.secret is unknown"),
+        ] {
+            assert!(read(lines).is_err_and(|said| said.contains(reason)), "{lines}");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Requests to the servers that the console asks beside Kafka: an identity provider, and the workers of Kafka Connect.
+
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use milena_net::rest::Rest;
+use milena_sasl::JvmOptions;
+use serde_json::Value;
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+
+const REQUESTS_AT_ONCE: usize = 4;
+const ANSWER_BYTES_MAX: u64 = 16 << 20;
+
+/// The keys of the console, without `console.`.
+pub(crate) type Properties = BTreeMap<String, String>;
+
+/// A client of one service. Clones share its connections.
+#[derive(Clone)]
+pub(crate) struct Service {
+    rest: Arc<Rest>,
+    turns: Arc<Semaphore>,
+    /// The value of the header `Authorization`.
+    pub(crate) authorization: Option<String>,
+}
+
+impl Service {
+    /// Reads the keys `ssl.*` that follow the prefix.
+    pub(crate) fn new(
+        urls: &[String],
+        keys: (&Properties, &str),
+        jvm: &JvmOptions,
+        content_type: &'static str,
+    ) -> Result<Self, String> {
+        let rest = Arc::new(Rest::configured(urls, keys, jvm, content_type)?);
+        Ok(Self { rest, turns: Arc::new(Semaphore::new(REQUESTS_AT_ONCE)), authorization: None })
+    }
+
+    /// Returns the same client with a login of the form `USER:PASSWORD`.
+    pub(crate) fn with_login(self, user_info: &str) -> Self {
+        Self { authorization: Some(format!("Basic {}", STANDARD.encode(user_info))), ..self }
+    }
+
+    /// Sends a request on a blocking thread, and returns the status and the JSON of the answer. Other text counts as `null`.
+    pub(crate) async fn send(
+        &self,
+        method: &'static str,
+        url: &str,
+        body: Option<String>,
+        time: Duration,
+    ) -> Result<(u16, Value), String> {
+        let (this, url) = (self.clone(), url.to_owned());
+        let request = async {
+            let turn = Arc::clone(&self.turns).acquire_owned().await;
+            let sent = spawn_blocking(move || {
+                let _turn = turn;
+                let answer =
+                    this.rest.send(method, &url, this.authorization.as_deref(), body.as_deref(), ANSWER_BYTES_MAX);
+                answer.map(|(status, body)| (status, serde_json::from_slice(&body).unwrap_or_default()))
+            });
+            sent.await.map_err(|error| error.to_string())?
+        };
+        timeout(time, request).await.unwrap_or_else(|_| Err("the time is over".to_owned()))
+    }
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Service").finish_non_exhaustive()
+    }
+}
+
+/// Returns the trimmed value of a key, unless it is empty.
+pub(crate) fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
+    properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+}
+
+/// Refuses a key with this prefix that is neither known nor one of `ssl.*`. A mistyped key could switch a protection off.
+pub(crate) fn check_keys(properties: &Properties, prefix: &str, known: &[&str]) -> Result<(), String> {
+    let mut names = properties.keys().filter_map(|key| key.strip_prefix(prefix));
+    let unknown = names.find(|name| !known.contains(name) && !name.starts_with("ssl."));
+    unknown.map_or(Ok(()), |name| {
+        Err(format!("{prefix}{name} is unknown; {prefix} may be followed by {}", known.join(", ")))
+    })
+}

@@ -1,0 +1,207 @@
+//! Signs in to a node's console in Chromium, at a real OpenID Connect provider.
+
+use std::{
+    fs::{self, File},
+    os::unix::fs::symlink,
+    path::Path,
+    process::Command,
+};
+
+use milena_test_nodes::{free_port, tools, until};
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{
+    browser::Browser,
+    clicks::act,
+    http::Http,
+    setup::{PASSWORD, Running, Secured},
+};
+
+const BUTTON: &str = "Sign in with";
+
+/// A provider, a node that trusts it, and a browser.
+struct Company {
+    browser: Browser,
+    secured: Secured,
+    console_port: u16,
+    provider_port: u16,
+    provider: Option<Running>,
+    dir: TempDir,
+}
+
+impl Company {
+    fn start(token_seconds: u32) -> Self {
+        let (dir, provider_port, console_port, registry_port) =
+            (TempDir::new().unwrap(), free_port(), free_port(), free_port());
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/javascript/identity_provider.mjs");
+        fs::copy(script, dir.path().join("provider.mjs")).unwrap();
+        symlink(tools().join("oidc-provider/node_modules"), dir.path().join("node_modules")).unwrap();
+        let mut node = Command::new("node");
+        node.arg("provider.mjs").arg(provider_port.to_string()).arg(format!("http://127.0.0.1:{console_port}/"));
+        node.arg(token_seconds.to_string()).current_dir(&dir).stdout(File::create(dir.path().join("said")).unwrap());
+        let provider = Some(Running(node.spawn().unwrap()));
+        until("the provider listens", || (said(&dir, "listening") > 0).then_some(()));
+
+        let (issuer, package) =
+            (format!("http://127.0.0.1:{provider_port}"), "org.apache.kafka.common.security.oauthbearer");
+        let properties = format!(
+            "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER
+             listener.name.users.oauthbearer.sasl.jaas.config={package}.OAuthBearerLoginModule required;
+             sasl.oauthbearer.jwks.endpoint.url={issuer}/jwks
+             sasl.oauthbearer.expected.issuer={issuer}
+             sasl.oauthbearer.expected.audience=kafka
+             schema.registry.listener=http://127.0.0.1:{registry_port}
+             console.listener=http://127.0.0.1:{console_port}
+             console.oidc.issuer={issuer}
+             console.oidc.client.id=console
+             console.oidc.client.secret=a secret: with +&"
+        );
+        let secured = Secured::start_with(1, &properties);
+        for topic in ["mine", "theirs"] {
+            secured.nodes.run(&format!("topics --create --topic {topic}"));
+        }
+        secured.nodes.run("acls --add --allow-principal User:alice --operation All --topic mine");
+        Self { browser: Browser::start(dir.path()), secured, console_port, provider_port, provider, dir }
+    }
+
+    fn open(&mut self, page: &str) {
+        self.browser.open(&format!("http://127.0.0.1:{}/{page}", self.console_port));
+    }
+
+    fn spoil(&self, what: &str) {
+        Http::at(self.provider_port).get(&format!("spoil?what={what}")).expect(200, what);
+    }
+
+    /// Signs in as a user whom the provider does not know yet.
+    fn sign_in(&mut self, user: &str) {
+        self.browser.follow("a", BUTTON);
+        self.browser.fill("[name=login]", user);
+        self.browser.fill("[name=password]", "any");
+        self.browser.follow("button", "Sign-in");
+        self.browser.follow("button", "Continue");
+    }
+
+    fn has_no_session(&mut self) {
+        self.open("topics");
+        self.browser.wait_for_text("a", BUTTON);
+    }
+}
+
+/// Counts a line in the output of the provider.
+fn said(dir: &TempDir, line: &str) -> usize {
+    fs::read_to_string(dir.path().join("said")).unwrap().lines().filter(|it| *it == line).count()
+}
+
+#[test]
+#[ignore = "needs chromium and oidc"]
+fn a_user_signs_in_with_the_rights_of_the_token_and_signs_out() {
+    let company = &mut Company::start(600);
+    company.open("topics?q=i");
+    company.browser.look("sign-in");
+    company.sign_in("alice");
+    company.browser.wait_for_text("main", "mine");
+    company
+        .browser
+        .wait("location.search == '?q=i' && !document.body.textContent.includes('theirs') && !document.cookie");
+    company.browser.wait_for_text("footer", "alice");
+
+    // The node's registry gets the token, too.
+    company.open("subjects");
+    act(&mut company.browser, "Register schema", &[("subject", "mine-value"), ("schema", "\"int\"")]);
+
+    let cookies = company.browser.call("Network.getCookies", json!({}));
+    let name = format!("milena-{}", company.console_port);
+    let cookie = cookies["cookies"].as_array().unwrap().iter().find(|cookie| cookie["name"] == name).unwrap();
+    let stolen =
+        Http::at(company.console_port).with("cookie", &format!("{name}={}", cookie["value"].as_str().unwrap()));
+    stolen.act("delete-topic?name=theirs", &[("confirm", "theirs")]).expect(403, "");
+    stolen.get("topics").expect(200, "mine");
+
+    company.browser.click("button", "Log out");
+    company.browser.follow("button", "Yes, sign me out");
+    company.browser.wait_for_text("a", BUTTON);
+    stolen.get("topics").expect(401, BUTTON);
+    until("the provider has ended all", || {
+        (said(&company.dir, "signed out") == 1 && said(&company.dir, "revoked") > 0).then_some(())
+    });
+
+    // The provider asks again who it is. Brokers could not honour an ACL with a host.
+    company.secured.nodes.run("acls --add --deny-principal User:bob --deny-host 192.0.2.1 --topic mine");
+    company.sign_in("bob");
+    company.browser.wait_for_text(".notice", "An ACL with a host");
+
+    let password = Http::at(company.console_port);
+    password.after(&password.log_in("admin", PASSWORD)).get("topics").expect(200, "theirs");
+    let log = company.secured.nodes.log(1);
+    assert!(log.contains("User alice signed in") && !log.contains("eyJ") && !log.contains("a secret"), "{log}");
+}
+
+#[test]
+#[ignore = "needs chromium and oidc"]
+fn a_wrong_answer_of_the_provider_begins_no_session() {
+    let company = &mut Company::start(600);
+    company.open("topics");
+    company.spoil("state");
+    company.sign_in("alice");
+    company.browser.wait_for_text(".notice", "this browser has not begun it");
+    company.browser.look("sign-in-failed");
+
+    for (what, reason) in [
+        ("nonce", "the nonce of another sign-in"),
+        ("iss", "of another issuer"),
+        ("aud", "for another audience"),
+        ("signature", "no valid signature"),
+        ("access-audience", "The brokers refuse the token"),
+    ] {
+        company.has_no_session();
+        company.spoil(what);
+        company.browser.follow("a", BUTTON);
+        company.browser.wait_for_text(".notice", reason);
+    }
+    company.has_no_session();
+
+    // Another browser lacks the cookie. The link to another site is dropped.
+    company.spoil("nothing");
+    let stranger = Http::at(company.console_port);
+    let begun = stranger.get("sign-in?next=//other.test");
+    let state = begun.header("location").split("state=").nth(1).unwrap().split('&').next().unwrap();
+    let answer = format!("signed-in?code=wrong&state={state}");
+    stranger.get(&answer).expect(401, "this browser has not begun it");
+    stranger.after(&begun).get(&answer).expect(401, "invalid_grant");
+    stranger.after(&begun).get(&format!("{answer}&iss=other")).expect(401, "another issuer");
+    stranger.after(&begun).get(&format!("{answer}&error=%3Cb%3E")).expect(401, "answers &lt;b&gt;");
+    company.open("sign-in?next=//other.test");
+    company.browser.wait(&format!("location.href == 'http://127.0.0.1:{}/'", company.console_port));
+
+    company.provider = None;
+    stranger.get("sign-in").expect(502, "no answer from");
+}
+
+#[test]
+#[ignore = "needs chromium and oidc"]
+fn a_session_outlasts_its_first_token_until_the_provider_refuses_or_is_gone() {
+    let company = &mut Company::start(9);
+    company.open("topics");
+    company.sign_in("alice");
+    until("the first token has expired", || (said(&company.dir, "refreshed") >= 2).then_some(()));
+    company.open("topic?name=mine");
+    act(&mut company.browser, "Produce", &[("value", "with a new token")]);
+
+    company.spoil("refresh");
+    company.open("topics");
+    company.browser.wait_for_text("a", BUTTON);
+    assert!(
+        company
+            .secured
+            .nodes
+            .log(1)
+            .contains("The token of user alice is not refreshed: the provider answers invalid_grant")
+    );
+
+    company.spoil("nothing");
+    company.browser.follow("a", BUTTON);
+    company.browser.wait_for_text("main", "mine");
+    company.provider = None;
+    company.browser.wait_for_text("a", BUTTON);
+}
