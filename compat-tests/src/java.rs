@@ -38,10 +38,15 @@ pub(crate) fn compile(program: &str, class_path: &str, into: &Path) -> Outcome<P
 pub(crate) fn start_beside(tools: &Tools, program: &str, arguments: &[String]) -> Outcome<(Daemon, TempDir)> {
     let (classes, jars) = (tempfile::tempdir()?, tools.kafka_class_path(Release::V4_4_0));
     compile(program, &jars, classes.path())?;
+    let mut java = beside(&format!("{}:{jars}", classes.path().display()));
+    Ok((Daemon::start(java.args(["-Dlog4j2.level=OFF", program]).args(arguments))?, classes))
+}
+
+/// A small JVM that ends with the thread that starts it. The caller adds the class.
+pub(crate) fn beside(class_path: &str) -> Command {
     let mut java = Command::new("setpriv");
-    java.args(["--pdeathsig", "KILL", "--", "java"]).args(SHORT_LIVED_JVM).arg("-Dlog4j2.level=OFF");
-    java.args(["-cp", &format!("{}:{jars}", classes.path().display()), program]).args(arguments);
-    Ok((Daemon::start(&mut java)?, classes))
+    java.args(["--pdeathsig", "KILL", "--", "java"]).args(SHORT_LIVED_JVM).args(["-cp", class_path]);
+    java
 }
 
 /// What a program printed and how it ended.

@@ -10,7 +10,7 @@ mod copier;
 mod event;
 mod history;
 mod member;
-mod outsider;
+pub(crate) mod outsider;
 mod source;
 pub(crate) mod trace;
 mod violation;

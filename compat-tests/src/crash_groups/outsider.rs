@@ -139,7 +139,8 @@ pub(crate) fn read_at_rest(bootstrap: &str) -> Outcome<AtRest> {
     Ok(found)
 }
 
-fn read_whole(
+/// Hands each record of a topic to `take`, up to the end of each partition.
+pub(crate) fn read_whole(
     bootstrap: &str,
     topic: &str,
     isolation: &str,
@@ -162,7 +163,8 @@ fn read_whole(
     Ok(())
 }
 
-fn reader(bootstrap: &str, topic: &str, isolation: &str) -> Outcome<BaseConsumer> {
+/// A consumer at the start of all partitions of a topic, without a group.
+pub(crate) fn reader(bootstrap: &str, topic: &str, isolation: &str) -> Outcome<BaseConsumer> {
     let consumer: BaseConsumer = client(bootstrap)
         .set("group.id", "never-joined")
         .set("enable.auto.commit", "false")

@@ -193,7 +193,8 @@ pub(super) fn connect(pair: &mut Pair) -> Outcome {
     stop_when_copied(start_worker(&pair.target)?, &input, &output)
 }
 
-fn worker_properties(bootstrap: &str, port: u16) -> Outcome<String> {
+/// The file of a distributed Connect worker, with one replica of its topics.
+pub(crate) fn worker_properties(bootstrap: &str, port: u16) -> Outcome<String> {
     let mut file = format!(
         "bootstrap.servers={bootstrap}\n\
          listeners=http://127.0.0.1:{port}\n\

@@ -3,7 +3,7 @@
 //! Each case has a source and a target of its own. It drives the mirror with `milena cluster-mirrors`, and compares the
 //! clusters with a client that shares no code with the mirror.
 
-mod applications;
+pub(crate) mod applications;
 mod cut_over;
 mod failures;
 mod features;
