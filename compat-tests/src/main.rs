@@ -1,6 +1,7 @@
 //! Compatibility tests: each scenario runs against Milena and against the real Apache Kafka, and what the two
 //! answer must be equal, except for what `compat-tests/deviations` names with its reason.
 
+mod applications;
 mod as_one_node;
 mod bench;
 mod checker;
@@ -209,6 +210,12 @@ enum Task {
     Mirroring(mirroring::Options),
     /// The schema registry with real clients, under kills, and on the topic of another registry.
     Schemas(schemas::Options),
+    /// Flink, Debezium, Spring Kafka and the OpenTelemetry Collector lose no record through the kill of a node.
+    Applications {
+        /// Only the applications with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// Run the commands of the pages in `docs/guides`, and compare what they print with the pages.
     Guides {
         /// Only the pages with this in their names. The page `kubernetes` runs only with exactly that name.
@@ -334,6 +341,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Moving(options) => moving::run(&options, &tools),
         Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
         Task::Schemas(options) => schemas::run(&options, &tools),
+        Task::Applications { only } => Ok(applications::run(&tools, only.as_deref())),
         Task::Guides { only, .. } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
         Task::Guides { only, all } => Ok(guides::run(&tools, only.as_deref(), all)),
         Task::Bench(options) => bench::run(&options),
