@@ -17,7 +17,7 @@ use crate::{
     kafka_diff,
     shell::{Outcome, print_line, run, run_reading, say, workspace},
     tally::print_result,
-    tools::Tools,
+    tools::{Tools, javac},
 };
 use expected::Expected;
 
@@ -118,9 +118,7 @@ fn verdicts(java: &mut Command, dir: &Path, expected: &Expected) -> Outcome<Vec<
 }
 
 fn compile(dirs: &[PathBuf], jars: &Path, classes: &Path) -> Outcome {
-    let mut javac = Command::new("javac");
-    // `path` and `classfile` warn about Kafka's jars.
-    javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror"]);
+    let mut javac = javac();
     javac.arg("-cp").arg(jars).arg("-d").arg(classes);
     for dir in dirs {
         let paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<Outcome<Vec<_>>>()?;

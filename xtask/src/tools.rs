@@ -3,6 +3,7 @@
 //!
 //! The machine's own package clients decide where things come from: no address is written here.
 
+mod applications;
 mod cargo_deny;
 mod containers;
 mod emulators;
@@ -68,6 +69,8 @@ const TELEGRAF_TAGS: &str = "custom,inputs.cpu,inputs.mem,inputs.file,inputs.kaf
                              parsers.influx,parsers.json,serializers.influx,serializers.json";
 /// What Telegraf's go.mod asks for; Debian's Go is older and fetches this one as a module.
 const GO_TOOLCHAIN: (u32, u32, u32) = (1, 26, 8);
+/// The tests give Go's programs little work, so these need neither optimisation nor debug information.
+const GO_COMPILER_FLAGS: &str = "-gcflags=all=-N -l -dwarf=false";
 
 /// The interpreter that kafka-python runs on.
 const PYTHON: &str = "python3";
@@ -255,8 +258,7 @@ impl Tools {
     fn go_install(&self, bin: &Path) -> Outcome<Command> {
         let mut install = self.go()?;
         fs::create_dir_all(bin)?;
-        // The tests give these programs little work, so they need neither optimisation nor debug information.
-        install.args(["install", "-p", "2", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w"]).env("GOBIN", bin);
+        install.args(["install", "-p", "2", GO_COMPILER_FLAGS, "-ldflags=-s -w"]).env("GOBIN", bin);
         Ok(install)
     }
 
@@ -339,6 +341,13 @@ fn conda_forge(root: &Path) -> Outcome<Command> {
         .args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
         .arg(root);
     Ok(create)
+}
+
+/// A Java compiler that fails at each warning, except for those about the jars of others (`path` and `classfile`).
+pub(crate) fn javac() -> Command {
+    let mut javac = Command::new("javac");
+    javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror"]);
+    javac
 }
 
 /// Whether a program runs to a successful end.

@@ -9,9 +9,9 @@ use super::{
 use crate::{
     test,
     tools::Tool::{
-        Actionlint, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3, KafkaTests, Kcat,
-        Kerberos, Kubernetes, Librdkafka, Oidc, OldKafkas, Prometheus, Release as Compilers, Root, SchemaClients,
-        Seaweedfs, Shm, Telegraf, Time,
+        Actionlint, Applications, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3,
+        KafkaTests, Kcat, Kerberos, Kubernetes, Librdkafka, Oidc, OldKafkas, Prometheus, Release as Compilers, Root,
+        SchemaClients, Seaweedfs, Shm, Telegraf, Time,
     },
 };
 
@@ -144,6 +144,16 @@ pub(crate) const PARTS: &[Part] = &[
                  compat-tests/src/schemas compat-tests/schemas compat-tests/go compat-tests/java compat-tests/python",
         minutes: 5,
         steps: &[Run(&["compat schemas --all"])],
+    },
+    Part {
+        name: "applications",
+        when: When::Changed,
+        tools: &[Librdkafka, Kafka, Applications],
+        input: TestBuild,
+        covers: "protocol broker/server broker/coordinator broker/partition broker/replica broker/storage controller \
+                 compat-tests/src/applications compat-tests/src/testbed compat-tests/applications",
+        minutes: 5,
+        steps: &[Run(&["compat applications"])],
     },
     Part {
         name: "kubernetes",

@@ -3,8 +3,8 @@
 
 use std::{fs, process::Command};
 
-use super::{CONFLUENT_KAFKA, KAFKA_VERSION, TYPESCRIPT_VERSION, Tools, download};
-use crate::shell::{Outcome, run, say, workspace};
+use super::{CONFLUENT_KAFKA, KAFKA_VERSION, TYPESCRIPT_VERSION, Tools, download, javac};
+use crate::shell::{Outcome, output_of, run, say, workspace};
 
 const PYTHON_CODECS: [&str; 5] =
     ["grpcio-tools==1.86.1", "fastavro==1.14.0", "avro==1.12.2", "protobuf==7.37.1", "jsonschema==4.26.0"];
@@ -87,10 +87,9 @@ impl Tools {
         run(mypy.arg(self.dir.join(python_folder()).join("bin/python")).args(&files))?;
 
         // Kafka's jars provide Jackson.
-        let mut javac = Command::new("javac");
-        javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d", "avro"]);
+        let mut javac = javac();
         javac
-            .arg("-cp")
+            .args(["-d", "avro", "-cp"])
             .arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*:schema-clients-java/libs/*"));
         javac.arg(workspace().join("compat-tests/java/SchemaRoundTrip.java"));
         run(javac.arg(workspace().join("broker/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
@@ -106,7 +105,19 @@ impl Tools {
             run(tsc.arg(file).current_dir(self.dir.join(folder)))?;
         }
 
+        self.check_go_format()?;
         download(self.go()?.args(["vet", "./..."]).current_dir(sources.join("go")))
+    }
+
+    /// gofmt needs no library, so it also checks the modules that the gate does not build.
+    fn check_go_format(&self) -> Outcome {
+        let root = output_of(self.go()?.args(["env", "GOROOT"])).ok_or("go env does not answer")?;
+        let mut gofmt = Command::new(format!("{root}/bin/gofmt"));
+        match output_of(gofmt.args(["-l", "compat-tests"]).current_dir(workspace())).as_deref() {
+            Some("") => Ok(()),
+            Some(files) => Err(format!("gofmt would change {files}").into()),
+            None => Err("gofmt -l compat-tests fails".into()),
+        }
     }
 }
 

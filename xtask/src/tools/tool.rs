@@ -42,6 +42,8 @@ pub(crate) enum Tool {
     FranzGo,
     /// The clients of schema registries for Python, Node and Java.
     SchemaClients,
+    /// Flink, Spring Kafka, Debezium with PostgreSQL, and the OpenTelemetry Collector.
+    Applications,
     Chromium,
     /// An OpenID Connect provider for Node.
     Oidc,
@@ -78,7 +80,15 @@ const IP: DebianPackage = package(&["iproute2"], || is_installed("ip"));
 impl Tool {
     /// What `cargo xtask tools` installs if it is given no names. The others take long, or need micromamba.
     pub(crate) fn usual() -> Vec<Self> {
-        let rare = [Self::Root, Self::OldKafkas, Self::FranzGo, Self::Emulators, Self::Containers, Self::Release];
+        let rare = [
+            Self::Root,
+            Self::OldKafkas,
+            Self::FranzGo,
+            Self::Applications,
+            Self::Emulators,
+            Self::Containers,
+            Self::Release,
+        ];
         let of_conda_forge = [Self::Kubernetes, Self::Seaweedfs, Self::Actionlint];
         let is_left_out =
             |tool: &Self| rare.contains(tool) || of_conda_forge.contains(tool) && !is_installed("micromamba");
@@ -123,6 +133,10 @@ impl Tool {
             }
             Self::Telegraf | Self::FranzGo => vec![GO],
             Self::SchemaClients => [&JAVA[..], &[VENV, NPM]].concat(),
+            Self::Applications => {
+                let postgres = package(&["postgresql"], || has_file("/usr/lib/postgresql", "bin/initdb"));
+                [&JAVA[..], &[GO, postgres]].concat()
+            }
             Self::Chromium => vec![package(&["chromium"], || is_installed("chromium"))],
             Self::Oidc => vec![NPM],
             Self::Kerberos => vec![
@@ -203,6 +217,7 @@ impl Tools {
             Tool::FranzGo => self.install_franz_go(),
             Tool::SchemaClients => self.install_schema_clients(),
             Tool::Oidc => self.install_oidc_provider(),
+            Tool::Applications => self.install_applications(),
             Tool::Prometheus => self.install_prometheus(),
             Tool::Kerberos => self.install_kdc(),
             Tool::Kubernetes => self.install_kubernetes(),
