@@ -505,6 +505,14 @@ fn deleted_records_are_not_lost_ones() {
     assert_eq!((replica.log.reader().lost_from(), replica.log.log_start_offset()), (Some(5), start));
     assert!(replica.mend(Aim::Head(0), &source).is_err());
 
+    // The log may begin inside a batch.
+    let inside =
+        headers(&source.bytes()).iter().find(|it| it.base_offset > 5 && it.records_count > 1).unwrap().last_offset();
+    replica.log.delete_records(inside, end, Reason::DeleteRecords).unwrap();
+    assert!(replica.mend(Aim::Head(inside), &source).unwrap());
+    assert_eq!((replica.log.reader().lost_from(), replica.log.log_start_offset()), (None, inside));
+    assert!(read_bytes(&replica.log.reader(), inside) == read_bytes(&source.log.reader(), inside));
+
     for seed in 0..SEEDS {
         let (mut replica, ..) = pair(1, false);
         replica.log.delete_records(start, end, Reason::DeleteRecords).unwrap();

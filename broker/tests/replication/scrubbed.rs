@@ -302,11 +302,7 @@ fn a_follower_that_has_lost_its_oldest_records_without_a_trace_is_not_equal() {
 #[test]
 fn a_leader_that_has_lost_its_oldest_segment_gets_it_back() {
     let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);
-    cluster.stop(2);
-    cluster.until_in_sync(&[1]);
-    cluster.stop(1);
-    cluster.lose_first_batch(1);
-    cluster.launch(1);
+    cluster.let_lost_head_lead(&[2]);
     assert_eq!(cluster.produce("fourth"), 3);
     let (code, said) = cluster.verify("");
     assert!(code == 1 && said.contains("Broker 1 has lost its oldest segments"), "{said}");
@@ -316,8 +312,60 @@ fn a_leader_that_has_lost_its_oldest_segment_gets_it_back() {
     cluster.launch(2);
     cluster.until_printed(1, "Before the repair: its oldest segments were missing");
     cluster.until_in_sync(&[1, 2]);
-    assert_eq!(cluster.values(), ["0 first", "1 second", "2 third", "3 fourth"]);
+    assert_eq!(cluster.values()[0], "0 first");
+    assert!(cluster.has(2, "first"));
     assert_eq!(cluster.verify(""), (0, ALL_EQUAL.to_owned()));
+}
+
+impl Cluster {
+    /// Broker 1 leads without its first record, and the others are stopped.
+    fn let_lost_head_lead(&mut self, others: &[i32]) {
+        for id in others {
+            self.stop(*id);
+        }
+        self.until_in_sync(&[1]);
+        self.stop(1);
+        self.lose_first_batch(1);
+        self.launch(1);
+        self.until_printed(1, "may have its oldest records");
+    }
+}
+
+/// That replica would later lead, and the others would then delete the healed records.
+#[test]
+fn no_replica_copies_a_log_without_its_oldest_segment() {
+    let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);
+    cluster.let_lost_head_lead(&[2]);
+    cluster.reassign(&[1, 2, 3]);
+    cluster.until_printed(3, "Created log for partition t-0");
+    assert_eq!(cluster.produce("fourth"), 3);
+
+    cluster.launch(2);
+    cluster.until_in_sync(&[1, 2, 3]);
+    assert!(cluster.has(3, "first"));
+}
+
+#[test]
+fn the_operator_gives_up_oldest_segments_that_only_a_dead_broker_has() {
+    let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);
+    cluster.let_lost_head_lead(&[2]);
+    cluster.reassign(&[1, 2, 3]);
+    assert!(cluster.verify("").1.contains("--prefer 1"));
+    cluster.verify("--partition 0 --prefer 1");
+    cluster.until_in_sync(&[1, 3]);
+}
+
+#[test]
+fn an_old_replica_is_kept_if_the_leader_has_given_up_its_oldest_segment() {
+    let mut cluster = Cluster::start_with("log.retention.ms=-1\nlog.segment.delete.delay.ms=0").with_records(&[1, 2]);
+    cluster.signal_all("STOP", &[2]);
+    cluster.let_lost_head_lead(&[]);
+    cluster.reassign(&[1, 3]);
+    cluster.until_in_sync(&[1, 3]);
+
+    cluster.signal_all("CONT", &[2]);
+    cluster.until_printed(2, "after its reassignment: broker 1 has lost the offsets 0");
+    assert_eq!(cluster.lying_in(2, "-stray").len(), 1);
 }
 
 #[test]

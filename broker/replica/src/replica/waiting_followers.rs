@@ -119,7 +119,7 @@ impl FollowerSession {
         partition.followers.add(self, fetch.fetch_offset);
         // What happened before that has woken nobody.
         let reader = partition.reader();
-        if reader.log_end_offset() > fetch.fetch_offset || partition.start_for(&fetch) > fetch.log_start_offset {
+        if reader.log_end_offset() > fetch.fetch_offset || reader.deleted_end() > fetch.log_start_offset {
             self.ready(key);
         } else if partition.high_watermark() > high_watermark {
             self.committed_more(key);

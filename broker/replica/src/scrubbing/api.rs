@@ -35,6 +35,8 @@ pub(super) enum Job {
     Digest(Question, Urgency),
     /// Heals the damage that the replica knows.
     Heal,
+    /// Gives up its lost oldest segments.
+    GiveUpHead,
     /// Fills the gaps in the segments that hold these offsets.
     Fill(Vec<Offset>),
     /// Takes the batches of this broker for the segments that hold these offsets.
@@ -65,6 +67,9 @@ pub(super) struct Status {
     pub(super) log_start_offset: Offset,
     /// Where it began, if it has lost its oldest segments.
     pub(super) lost_from: Option<Offset>,
+    /// It has lost the records below this offset, and has given them up.
+    pub(super) given_up_end: Offset,
+    pub(super) log_end_offset: Offset,
     pub(super) high_watermark: Offset,
     pub(super) last_stable_offset: Offset,
     /// How far it has compacted; `None` if it never has.

@@ -105,7 +105,8 @@ impl Scrubber {
     fn note_obstacle(&self, place: Place, Obstacle { reason, .. }: &Obstacle) {
         let mut is_new = false;
         self.damage().change(place, |it| {
-            is_new = it.obstacle.replace(reason.clone()).as_ref() != Some(reason) && it.reason().is_some();
+            is_new = it.obstacle.replace(reason.clone()).as_ref() != Some(reason)
+                && (it.reason().is_some() || it.lacks_head);
         });
         if let Some(topic) = self.node.image().topics.by_id(place.0).filter(|_| is_new) {
             tracing::warn!(target: TARGET, "{}-{} cannot heal yet, because {reason}", topic.name, place.1);
@@ -131,6 +132,7 @@ impl Scrubber {
                 let aim = |range| (Aim::Replace(range), format!("the operator has preferred broker {broker}"));
                 (ranges.into_iter().rev().map(aim).collect(), Some(broker))
             }
+            Job::GiveUpHead => return self.give_up_below(&partition, Offset::MAX, 0).await.map(|()| Vec::new()),
             Job::Heal | Job::Digest(..) => (self.damaged_segments(&partition, &damaged).await, None),
         };
         let mut repairs = if aims.is_empty() { Vec::new() } else { self.mend_all(&partition, aims, preferred).await? };

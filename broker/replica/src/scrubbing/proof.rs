@@ -70,6 +70,19 @@ impl Scrubber {
             return Err(format!("broker {broker} does not run"));
         }
 
+        // The comparison begins at the highest log start, so it would miss records that the leader has lost.
+        let leader = self.status_of(&Party::Replica(registration.leader), log.place).await?;
+        if leader.lost_from.is_some() {
+            return Err(format!("broker {} has lost its oldest segments", registration.leader));
+        }
+        if marker.log_start_offset < leader.given_up_end {
+            let offsets = describe(std::slice::from_ref(&(marker.log_start_offset..leader.given_up_end)));
+            return Ok(Some(Kept {
+                reason: format!("broker {} has lost the offsets {offsets}", registration.leader),
+                is_alarm: true,
+            }));
+        }
+
         let closed = ClosedLog {
             dir: log.deletion.paths.first().cloned().unwrap_or_default(),
             log_start_offset: marker.log_start_offset,
@@ -102,15 +115,17 @@ impl Scrubber {
             outcome = self.compare(&Comparison { skips_replaced: true, ..comparison }).await;
         }
         let new = self.status_of(&parties[1], log.place).await?;
+        if new.lost_from.is_some() {
+            return Err(format!("broker {broker} has lost its oldest segments"));
+        }
         let uncertain = |reason| Ok(Some(Kept { reason, is_alarm: false }));
         match outcome? {
-            // The comparison has begun at the start of the new replica. The tier must have what lies before it.
-            Outcome::Equal if new.lost_from.is_none() => {
+            // The tier must have what lies before the start of the new replica.
+            Outcome::Equal => {
                 let tier = self.node.image().tiers.get(log.place.0, log.place.1);
                 let shown = copy.show(&self.node, &tier, new.log_start_offset).await;
                 shown.map(|()| None).map_err(|error| error.to_string())
             }
-            Outcome::Equal => Err(format!("broker {broker} has lost its oldest segments")),
             // It may have copied a part of a compacted log, without the later records that replace the rest.
             Outcome::Different(Difference { is_of_keys: true, .. }) if !registration.isr.contains(&broker) => {
                 Err(format!("broker {broker} is not in sync"))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use milena_metrics::Rates;
 use milena_metrics::verification::{ScrubbedPartition, Scrubbing, Trouble, Verification};
+use milena_protocol::Offset;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -34,6 +35,8 @@ pub struct Scrubber {
     pub(super) healing: tokio::sync::Mutex<()>,
     /// The replica that heals.
     pub(super) healed: Mutex<Option<Place>>,
+    /// Where the lost oldest records of a log end that no replica has given back. A broker that has left may still have them.
+    pub(super) given_up: Mutex<BTreeMap<Place, Offset>>,
     pub(super) stopping: watch::Sender<bool>,
 }
 
@@ -50,6 +53,7 @@ impl Scrubber {
             noted: Mutex::default(),
             healing: tokio::sync::Mutex::default(),
             healed: Mutex::default(),
+            given_up: Mutex::default(),
             stopping: watch::Sender::new(false),
         })
     }

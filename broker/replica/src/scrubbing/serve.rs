@@ -109,6 +109,8 @@ impl Scrubber {
         Ok(Status {
             log_start_offset: reader.log_start_offset(),
             lost_from: reader.lost_from(),
+            given_up_end: self.given_up.lock().get(&place).copied().unwrap_or(0),
+            log_end_offset: reader.log_end_offset(),
             high_watermark,
             last_stable_offset: reader.last_stable_offset(high_watermark),
             first_dirty_offset: reader.first_dirty_offset(),

@@ -293,9 +293,14 @@ impl<'a> Pass<'a> {
             let status = self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await;
             if status.is_ok_and(|status| status.lost_from.is_some()) {
                 let mut findings = Vec::new();
-                self.heal(vec![(broker, Job::Heal)], &mut findings).await;
+                let is_preferred = self.is_first_preferred && broker == self.brokers[0];
+                self.heal(vec![(broker, if is_preferred { Job::GiveUpHead } else { Job::Heal })], &mut findings).await;
                 for finding in findings {
-                    self.find(Verdict::Damaged, format!("Broker {broker} has lost its oldest segments. {finding}"));
+                    let way_out = format!("To give them up, verify the partition with --prefer {broker}");
+                    self.find(
+                        Verdict::Damaged,
+                        format!("Broker {broker} has lost its oldest segments. {finding}. {way_out}"),
+                    );
                 }
             }
         }

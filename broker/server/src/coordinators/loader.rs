@@ -27,6 +27,9 @@ pub(super) enum LoadError {
     /// Its files cannot be read.
     #[error("cannot read the log: {0}")]
     Io(#[from] std::io::Error),
+    /// Other replicas may still give the log its oldest segments back.
+    #[error("its oldest segments are missing")]
+    LacksHead,
     /// A batch is not sound.
     #[error("the batch at offset {0} is damaged")]
     Damaged(Offset),
@@ -57,11 +60,12 @@ pub(super) enum LoadError {
 }
 
 impl LoadError {
-    /// Whether another attempt may succeed: file descriptors were used up, or retention took the next segment.
+    /// Whether another attempt may succeed: file descriptors were used up, retention took the next segment, or the log may heal.
     pub(super) fn passes(&self) -> bool {
         match self {
             Self::Partition(PartitionError::Storage(StorageError::Disk(error))) => error.is_full(),
             Self::Partition(PartitionError::Refused(refusal)) => *refusal == Refusal::OffsetOutOfRange,
+            Self::LacksHead => true,
             _ => false,
         }
     }
@@ -69,6 +73,9 @@ impl LoadError {
 
 /// Applies every record up to `end`, exclusive.
 pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) -> Result<(), LoadError> {
+    if partition.reader().lost_from().is_some() {
+        return Err(LoadError::LacksHead);
+    }
     let end = if planted::is(Bug::ForgetLastDecision) { end - 1 } else { end };
     let mut next_offset = if planted::is(Bug::ServeBeforeLoad) { end } else { partition.reader().log_start_offset() };
     let mut buffer = Vec::new();

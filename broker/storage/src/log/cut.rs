@@ -406,6 +406,7 @@ impl Log {
         self.recovery_point = self.recovery_point.min(offset);
         Arc::make_mut(&mut self.leader_epochs).clear();
         self.write_leader_epochs_when_there_is_room()?;
+        self.sync_first_epoch()?;
         self.sync_dir()?;
         self.after_cut(now)
     }

@@ -30,7 +30,7 @@ impl Log {
         Ok(())
     }
 
-    /// Call it before retention removes segments from a log that keeps some records, so that no start takes them for lost.
+    /// Makes the shortened epochs durable, so that no start takes segments that were removed on purpose for lost.
     pub(super) fn sync_first_epoch(&mut self) -> Result<(), DiskError> {
         let (disk, path) = (self.place.disk(), self.place.dir().join(LEADER_EPOCH_CHECKPOINT));
         if !self.leader_epochs_unwritten {

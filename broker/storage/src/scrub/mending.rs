@@ -219,6 +219,13 @@ impl Mending {
         let unfit =
             |reason: &dyn std::fmt::Display| ScrubError::Unfit(format!("the copied batches do not fit: {reason}"));
         let (headers, whole_bytes) = check_replicated(&piece.batches).map_err(|error| unfit(&error))?;
+        // The log may have begun inside a batch.
+        if let (Aim::Head(_), Some(first), None) = (&self.aim, headers.first(), self.new.last())
+            && (first.base_offset..first.next_offset()).contains(&self.next_offset)
+        {
+            self.next_offset = first.base_offset;
+            self.new.push(Arc::new(Segment::create_cleaned(self.survey.segment.place(), first.base_offset, self.now)?));
+        }
         let is_within =
             |header: &BatchHeader| header.base_offset >= self.next_offset && header.next_offset() <= piece.end_offset;
         if whole_bytes < piece.batches.len() || piece.end_offset > offsets.end || !headers.iter().all(is_within) {

@@ -22,6 +22,12 @@ impl Partition {
         self.tier().is_some_and(has_gap) && !is_eligible() && !planted::is(Bug::DropTierAtGap)
     }
 
+    /// Whether this log has lost its oldest segments, and a follower would begin anew behind them. It would drop its own copy, or
+    /// later lead without them.
+    pub(super) fn must_wait_for_head(&self, fetch: &FollowerFetch) -> bool {
+        self.reader.lost_from().is_some() && fetch.fetch_offset <= self.reader.log_start_offset()
+    }
+
     /// Whether a follower with a gap must stay out of sync while this leader has one, too. It could be elected in the place of
     /// the replica that has the records.
     pub(super) fn must_stay_out(&self, fetch: &FollowerFetch) -> bool {

@@ -28,7 +28,7 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
-        if self.must_stay_out(fetch) {
+        if self.must_stay_out(fetch) || self.must_wait_for_head(fetch) {
             return Err(Refusal::OffsetNotAvailable.into());
         }
         if self.must_copy_again(fetch)
@@ -91,7 +91,8 @@ impl Partition {
     ) -> Result<Fetched, PartitionError> {
         let published = self.published();
         published.check_leader(fetch.leader_epoch)?;
-        let nothing = || Fetched { log_start_offset: self.start_for(fetch), ..self.nothing_fetched(&published) };
+        // The follower keeps the records that this log has lost.
+        let nothing = || Fetched { log_start_offset: self.reader.deleted_end(), ..self.nothing_fetched(&published) };
         if max_bytes == 0 && !min_one_batch {
             return Ok(nothing());
         }
@@ -100,12 +101,6 @@ impl Partition {
         let plan = self.seek(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
         let gap_end = if plan.first_batch_offset > fetch.fetch_offset { plan.first_batch_offset } else { 0 };
         Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..nothing() })
-    }
-
-    /// The log start that a follower is told. It keeps the records that this log has lost, if the logs have a common record.
-    pub(crate) fn start_for(&self, fetch: &FollowerFetch) -> Offset {
-        let start = self.reader.log_start_offset();
-        if fetch.fetch_offset > start { self.reader.deleted_end() } else { start }
     }
 
     /// Time has passed: followers that fell behind leave the in-sync replicas.
