@@ -28,7 +28,7 @@ pub(super) struct Offsets {
     pub(super) ends: Listed,
 }
 
-/// A group with its committed offsets, or a share group with its start offsets.
+/// A group with its committed offsets, or a share group with the start offsets of the partitions in which it has lag.
 #[derive(Debug)]
 pub(super) struct Committer {
     pub(super) id: String,
@@ -66,7 +66,13 @@ async fn examine_groups(
     for group in &groups {
         let (id, kind, state) = (group.group_id.to_string(), GroupKind::of(group), group.group_state.to_string());
         match Box::pin(Standing::read(client, kind, &id)).await {
-            Ok(Standing { positions: committed, .. }) => all.push(Committer { id, kind, state, committed }),
+            Ok(standing) => {
+                // The stored start offset of a share group may trail behind the records that it has finished.
+                let is_done = |partition| standing.lag(partition, &BTreeMap::new()) == Some(0);
+                let open = standing.positions.iter().filter(|(partition, _)| !is_done(partition));
+                let committed = open.map(|(partition, position)| (partition.clone(), *position)).collect();
+                all.push(Committer { id, kind, state, committed });
+            }
             Err(error) => gaps.push(format!("group {id}: {error}")),
         }
     }

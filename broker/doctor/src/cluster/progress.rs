@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use milena_client::{
     Client, Error, GroupKind, TopicPartition,
     activity::{Activity, GroupPast},
-    groups::{self, Group},
+    groups::Group,
     lag::Standing,
     transactions::{self, Filter},
 };
@@ -83,11 +83,7 @@ pub(super) async fn examine(
         if !is_worth_a_look(pace, has_members, scope.watch) {
             continue;
         }
-        let described = if has_members && group.kind == GroupKind::Consumer {
-            Some(groups::describe(client, &group.id).await?)
-        } else {
-            None
-        };
+        let described = if has_members { Some(Box::pin(group.kind.describe(client, &group.id)).await?) } else { None };
 
         let mut waiting = Vec::new();
         for (partition, owner) in partitions(group, described.as_ref()) {
@@ -98,6 +94,7 @@ pub(super) async fn examine(
             };
             let position = committed.unwrap_or(*start);
             if !(*start..end).contains(&position)
+                || committed.is_none() && group.kind == GroupKind::Share
                 || is_recent(&partition, position)
                 || !has_members && !is_written(&partition.topic)
             {
@@ -142,7 +139,8 @@ fn patience_ms(pace: Option<Pace>) -> i64 {
 fn is_worth_a_look(pace: Option<Pace>, has_members: bool, watch: Duration) -> bool {
     match pace {
         None => has_members && !watch.is_zero(),
-        Some(Pace { still_ms, .. }) if !has_members => still_ms < 4 * RECENT_MS,
+        // A consumer that assigns its partitions itself commits without being a member.
+        Some(Pace { still_ms, .. }) if !has_members => (patience_ms(pace)..4 * RECENT_MS).contains(&still_ms),
         Some(Pace { still_ms, commit_ms }) => {
             still_ms >= patience_ms(pace) || i128::from(commit_ms.max(0)) * 2 < watch.as_millis() as i128
         }
@@ -255,6 +253,8 @@ mod tests {
         assert!(!check(179, 60, 12) && check(180, 60, 12));
         assert!(!check(29, 5, 0) && check(30, 5, 0));
         assert!(check(300, 86_400, 12));
+        let is_abandoned = |still_ms| is_worth_a_look(Some(Pace { still_ms, commit_ms: 1_000 }), false, Duration::MAX);
+        assert!(!is_abandoned(1_000) && is_abandoned(30_000));
         assert!(!is_worth_a_look(None, true, Duration::ZERO) && !is_worth_a_look(None, false, Duration::MAX));
     }
 }
