@@ -12,7 +12,7 @@ use milena_sasl::JvmOptions;
 use serde_json::Value;
 
 use crate::service::{Service, check_keys, value};
-use secrets::Config;
+use secrets::{Config, classes_in};
 
 const PREFIX: &str = "connect.";
 const LOGIN: &str = "basic.auth.user.info";
@@ -42,8 +42,14 @@ pub(crate) struct Status {
     /// Such as `RUNNING`.
     pub(crate) state: String,
     pub(crate) worker: String,
-    /// The exceptions of its failure, without the values of the config.
-    pub(crate) error: Option<String>,
+    pub(crate) error: Option<Exceptions>,
+}
+
+/// Why a connector or a task has failed.
+pub(crate) struct Exceptions {
+    pub(crate) classes: String,
+    /// With their messages, which may quote records, but no value of the config. `None` if the secrets are unknown.
+    pub(crate) whole: Option<String>,
 }
 
 /// What the console asks a worker to do with a connector.
@@ -122,7 +128,9 @@ impl Connector {
         let read = |status: &Value| Status {
             state: text(&status["state"]),
             worker: text(&status["worker_id"]),
-            error: status["trace"].as_str().map(|trace| config.exceptions_in(trace)),
+            error: status["trace"]
+                .as_str()
+                .map(|trace| Exceptions { classes: classes_in(trace), whole: config.exceptions_in(trace) }),
         };
         let tasks = status["tasks"].as_array().into_iter().flatten();
         let (config_values, own_group) = (config.public(), "consumer.override.group.id");
@@ -138,5 +146,5 @@ impl Connector {
 }
 
 fn failure(message: &str) -> Error {
-    Error::local("ConnectException", message)
+    Error::local("WorkerException", message)
 }

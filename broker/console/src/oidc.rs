@@ -120,14 +120,14 @@ impl Oidc {
         if secret.is_empty() || !is_same(&derived("state", secret), &text("state")) {
             return Err(Failure::refused("this browser has not begun it, or it has taken too long"));
         }
-        if answer.parameter("iss").is_some_and(|issuer| issuer != self.issuer) {
+        let provider = Provider::discover(self).await?;
+        if answer.parameter("iss").map_or(provider.names_itself, |issuer| issuer != self.issuer) {
             return Err(Failure::refused("the answer is of another issuer"));
         }
         if let Some(error) = answer.parameter("error") {
             return Err(provider::refusal(&error, &text("error_description")));
         }
 
-        let provider = Provider::discover(self).await?;
         let form = [
             ("grant_type", "authorization_code"),
             ("code", &text("code")),

@@ -31,8 +31,7 @@ const SHORT_BYTES: usize = 4;
 /// These characters divide a value such as a URL or a JAAS line into its parts.
 const JOINTS: &str = "\"'`=:;,&?@/\\{}[]()<> \t\r\n";
 const TRACE_BYTES_MAX: usize = 8 * 1024;
-const UNKNOWN_SECRETS: &str =
-    "The messages are in the worker's log. They could have a secret that the console does not know.";
+const LINES_MAX: usize = 40;
 
 /// The config of one connector.
 pub(super) struct Config<'a>(BTreeMap<&'a str, &'a str>);
@@ -52,21 +51,15 @@ impl<'a> Config<'a> {
     }
 
     /// The exceptions of a stack trace, without its frames. The key of each hidden value stands in its place.
-    pub(super) fn exceptions_in(&self, trace: &str) -> String {
-        let lines = trace.lines().filter(|line| !line.starts_with("\tat ") && !line.starts_with("\t..."));
+    pub(super) fn exceptions_in(&self, trace: &str) -> Option<String> {
         // A config provider gives the worker values that the config only names.
         if self.0.is_empty() || self.0.values().any(|value| value.contains("${")) {
-            let classes = lines.filter_map(|line| line.trim_start_matches("Caused by: ").split(':').next());
-            let classes =
-                classes.filter(|it| !it.contains(' ') && (it.ends_with("Exception") || it.ends_with("Error")));
-            return classes.take(20).chain([UNKNOWN_SECRETS]).collect::<Vec<_>>().join("\n");
+            return None;
         }
-        let mut length = 0;
-        let lines = lines.take_while(|line| {
-            length += line.len() + 1;
-            length <= 8 * TRACE_BYTES_MAX
-        });
-        self.hide_in(&lines.collect::<Vec<_>>().join("\n")).chars().take(TRACE_BYTES_MAX).collect()
+        let lines = trace.lines().filter(|line| !line.starts_with("\tat ") && !line.starts_with("\t..."));
+        let hidden =
+            lines.take(LINES_MAX).map(split_class).map(|(class, rest)| format!("{class}{}", self.hide_in(rest)));
+        Some(hidden.collect::<Vec<_>>().join("\n").chars().take(TRACE_BYTES_MAX).collect())
     }
 
     fn hide_in(&self, text: &str) -> String {
@@ -76,7 +69,8 @@ impl<'a> Config<'a> {
             self.0.iter().filter(|(key, value)| !PUBLIC.contains(key) && !["true", "false"].contains(value))
         {
             let is_secret = SECRET_WORDS.iter().any(|word| key.to_lowercase().contains(word));
-            let parts = value.split(|it| JOINTS.contains(it)).filter(|part| part.len() >= SHORT_BYTES);
+            let words = value.split(|it: char| !it.is_alphanumeric());
+            let parts = value.split(|it| JOINTS.contains(it)).chain(words).filter(|part| part.len() >= SHORT_BYTES);
             let whole = Some(*value).filter(|value| value.len() >= if is_secret { 1 } else { SHORT_BYTES });
             for (start, found) in parts.chain(whole).flat_map(|part| text.match_indices(part)) {
                 hidden[start..start + found.len()].fill(Some(key));
@@ -96,6 +90,21 @@ impl<'a> Config<'a> {
     }
 }
 
+/// The classes of the exceptions in a stack trace.
+pub(super) fn classes_in(trace: &str) -> String {
+    let classes = trace.lines().map(|line| split_class(line).0).filter(|class| !class.is_empty());
+    classes.take(LINES_MAX).collect::<Vec<_>>().join("\n")
+}
+
+/// Divides a line behind the class of its exception. The first part is empty if the line names none.
+fn split_class(line: &str) -> (&str, &str) {
+    let exception = line.trim_start_matches("Caused by: ");
+    let class = exception.split(':').next().unwrap_or_default();
+    let is_name = class.contains('.') && class.chars().all(|it| it.is_ascii_alphanumeric() || "._$".contains(it));
+    let is_class = is_name && (class.ends_with("Exception") || class.ends_with("Error"));
+    line.split_at(if is_class { line.len() - exception.len() + class.len() } else { 0 })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -111,15 +120,20 @@ mod tests {
             json!({"topics": "orders", "url": "jdbc:x://ann:hunter2@db?ssl", "db.password": "é1", "size": "1"});
         let config = Config::new(&config);
         let expected = "a.ConnectException: cannot reach ‹url› for orders\nCaused by: a.SQLException: '‹url›' or ‹db.password› is wrong";
-        assert_eq!(config.exceptions_in(TRACE), expected);
+        assert_eq!(config.exceptions_in(TRACE).unwrap(), expected);
+        let jaas = json!({"jaas": "org.Module required password=\"x\"CorrectHorse!9\";"});
+        assert_eq!(
+            Config::new(&jaas).exceptions_in("org.ModuleException: key 'CorrectHorse'").unwrap(),
+            "org.ModuleException: key '‹jaas›'"
+        );
         assert_eq!(config.public().into_values().flatten().collect::<Vec<_>>(), ["orders"]);
     }
 
     #[test]
     fn only_the_classes_are_shown_if_the_secrets_are_unknown() {
         for config in [json!({"url": "${file:/secrets:url}"}), Value::Null] {
-            let expected = format!("a.ConnectException\na.SQLException\n{UNKNOWN_SECRETS}");
-            assert_eq!(Config::new(&config).exceptions_in(TRACE), expected);
+            assert_eq!(Config::new(&config).exceptions_in(TRACE), None);
         }
+        assert_eq!(classes_in(TRACE), "a.ConnectException\nCaused by: a.SQLException");
     }
 }

@@ -20,6 +20,8 @@ pub(super) struct Provider {
     keys: String,
     revocation: Option<String>,
     end_session: Option<String>,
+    /// Whether each answer that a browser brings back has its issuer (RFC 9207).
+    pub(super) names_itself: bool,
     /// Whether it takes the client's secret only in the form.
     wants_posted_secret: bool,
 }
@@ -54,6 +56,7 @@ impl Provider {
             keys: required("jwks_uri")?,
             revocation: optional("revocation_endpoint"),
             end_session: optional("end_session_endpoint"),
+            names_itself: document["authorization_response_iss_parameter_supported"] == true,
             wants_posted_secret: methods.is_some_and(|all| all.iter().all(|it| it != "client_secret_basic")),
         })
     }

@@ -8,7 +8,7 @@ use milena_client::{Error, timestamp};
 
 use super::{Outcome, live};
 use crate::{
-    connect::{Connect, Connector, Order, Status},
+    connect::{Connect, Connector, Exceptions, Order, Status},
     form::Form,
     kafka::{
         cluster::Layout,
@@ -58,6 +58,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let Connector { name, is_sink, status, tasks, group, config } = &connector;
     let lags = if *is_sink && visit.wants_all() { Box::pin(lags(visit, &connector)).await.ok() } else { None };
     let (total, of_tasks) = lags.unwrap_or_default();
+    // A message may quote a record. With Alter on the cluster, a user can allow any user to read it anyway.
+    let sees_messages = check_cluster(visit.pool(), Operation::Alter).await.is_ok();
     let to = |route| link(route, &[("name", name)]);
 
     let task_rows = html! {
@@ -95,7 +97,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             }
         }
         @for (who, error) in failures.filter_map(|(who, status)| Some((who, status.error.as_ref()?))) {
-            (view::card(&format!("Error of {who}"), html! { .detail { pre.payload { "\n" (Lines(error)) } } }))
+            (view::card(&format!("Error of {who}"), exceptions(error, sees_messages)))
         }
         (view::card("", view::table(&["Task", "State", "Worker", ">Lag", ""], task_rows, view::empty("No tasks", ""))))
         (view::card("", view::table(&["Config", "Value"], config_rows, html! {})))
@@ -168,6 +170,19 @@ async fn lags(visit: &Visit<'_>, connector: &Connector) -> Result<(Option<i64>, 
         Some((task, member.partitions.iter().map(|it| standing.lag(it, &ends)).sum::<Option<i64>>()?))
     });
     Ok((standing.total_lag(&ends), of_tasks.collect()))
+}
+
+fn exceptions(Exceptions { classes, whole }: &Exceptions, sees_messages: bool) -> Markup {
+    html! {
+        .detail {
+            pre.payload { "\n" (Lines(whole.as_ref().filter(|_| sees_messages).unwrap_or(classes))) }
+            @if whole.is_none() {
+                p.faint { "The messages are in the worker's log. They could have a secret that the console does not know." }
+            } @else if !sees_messages {
+                p.faint { "The messages may quote records, so they need Alter on the cluster." }
+            }
+        }
+    }
 }
 
 fn state(Status { state, .. }: &Status) -> Markup {

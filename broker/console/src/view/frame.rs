@@ -132,6 +132,7 @@ pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem:
         form.card method="post" action="./login" {
             span.brand { img src="icon.svg" alt=""; "Milena" }
             p.faint { @if !has_provider { "Log in with your Kafka user. " } "You can do here what your ACLs allow." }
+            @if let Some(problem) = problem { p.notice.bad role="alert" { (Lines(problem)) } }
             @if has_provider {
                 a.button.primary href=(link("sign-in", &[("next", next)])) { "Sign in with your company's account" }
             }
@@ -140,7 +141,6 @@ pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem:
                 label.field { span { "User" } input name="user" value=(Text(user)) autocomplete="username" autofocus; }
                 label.field { span { "Password" } input name="password" type="password" autocomplete="current-password"; }
             }
-            @if let Some(problem) = problem { p.notice.bad role="alert" { (Lines(problem)) } }
             @if user.is_some() { button.button.primary[!has_provider] { "Log in" } }
         }
     };

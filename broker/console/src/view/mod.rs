@@ -42,8 +42,7 @@ pub(crate) fn status_of(error: &Error) -> u16 {
     } else if is(&["NotFoundException", "UnknownTopicOrPartitionException", "InvalidTopicException"]) {
         404
     } else if error.is_retriable
-        || is(&["TimeoutException", "AuthenticationException", "SchemaRegistryException"])
-        || error.class == "ConnectException"
+        || is(&["TimeoutException", "AuthenticationException", "SchemaRegistryException", "WorkerException"])
     {
         502
     } else {
@@ -57,7 +56,7 @@ pub(crate) fn failure(error: &Error) -> Markup {
         403 => "You lack the permission to see this",
         404 => "Not found",
         502 if error.class.ends_with("SchemaRegistryException") => "The schema registry cannot be read",
-        502 if error.class == "ConnectException" => "Kafka Connect cannot be read",
+        502 if error.class.ends_with("WorkerException") => "Kafka Connect cannot be read",
         502 => "The cluster does not answer",
         _ => "This is not available",
     };

@@ -156,6 +156,7 @@ impl Browser {
             }
         }
         self.call("Emulation.clearDeviceMetricsOverride", json!({}));
+        self.wait("innerWidth > 390");
     }
 
     /// Replaces the value of a field.

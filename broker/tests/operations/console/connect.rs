@@ -90,6 +90,7 @@ fn connectors_are_shown_without_secrets_and_steered_only_with_rights() {
     nobody.get("connector?name=broken").expect(403, "DescribeConfigs on the cluster");
     nodes.run("acls --add --allow-principal User:nobody --operation Describe --operation DescribeConfigs --cluster");
     until("the ACLs apply", || (nobody.get("connectors").status == 200).then_some(()));
+    nobody.get("connector?name=broken").expect(200, "NoSuchFileException</pre>");
     for verb in ["pause", "resume", "restart"] {
         nobody.act(&format!("{verb}-connector?name=broken"), &[]).expect(403, "Alter on the cluster");
     }

@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     os::unix::fs::symlink,
     path::Path,
-    process::Command,
+    process::{Command, Stdio},
 };
 
 use milena_test_nodes::{free_port, tools, until};
@@ -40,7 +40,7 @@ impl Company {
         let mut node = Command::new("node");
         node.arg("provider.mjs").arg(provider_port.to_string()).arg(format!("http://127.0.0.1:{console_port}/"));
         node.arg(token_seconds.to_string()).current_dir(&dir).stdout(File::create(dir.path().join("said")).unwrap());
-        let provider = Some(Running(node.spawn().unwrap()));
+        let provider = Some(Running(node.stderr(Stdio::null()).spawn().unwrap()));
         until("the provider listens", || (said(&dir, "listening") > 0).then_some(()));
 
         let (issuer, package) =
@@ -168,10 +168,13 @@ fn a_wrong_answer_of_the_provider_begins_no_session() {
     let state = begun.header("location").split("state=").nth(1).unwrap().split('&').next().unwrap();
     let answer = format!("signed-in?code=wrong&state={state}");
     stranger.get(&answer).expect(401, "this browser has not begun it");
-    stranger.after(&begun).get(&answer).expect(401, "invalid_grant");
+    stranger.after(&begun).get(&answer).expect(401, "another issuer");
     stranger.after(&begun).get(&format!("{answer}&iss=other")).expect(401, "another issuer");
+    let answer = format!("{answer}&iss=http://127.0.0.1:{}", company.provider_port);
+    stranger.after(&begun).get(&answer).expect(401, "invalid_grant");
     stranger.after(&begun).get(&format!("{answer}&error=%3Cb%3E")).expect(401, "answers &lt;b&gt;");
     company.open("sign-in?next=//other.test");
+    company.browser.follow("button", "Continue");
     company.browser.wait(&format!("location.href == 'http://127.0.0.1:{}/'", company.console_port));
 
     company.provider = None;
@@ -201,6 +204,7 @@ fn a_session_outlasts_its_first_token_until_the_provider_refuses_or_is_gone() {
 
     company.spoil("nothing");
     company.browser.follow("a", BUTTON);
+    company.browser.follow("button", "Continue");
     company.browser.wait_for_text("main", "mine");
     company.provider = None;
     company.browser.wait_for_text("a", BUTTON);

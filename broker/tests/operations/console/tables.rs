@@ -1,5 +1,7 @@
 //! Sorts tables, shows local time, copies a value and moves with keys, in Chromium.
 
+use std::{fs::File, os::unix::fs::FileExt};
+
 use milena_test_nodes::Nodes;
 use serde_json::json;
 
@@ -49,9 +51,14 @@ fn a_reader_sorts_copies_and_needs_no_mouse() {
     browser.wait_for_text(".head", "Time (local)");
     assert_eq!(browser.evaluate(ahead), (5 * 60 + 45) * 60_000);
 
+    let segment = File::options().write(true).open(nodes.log_dir(1).join("t8-0/00000000000000000000.log"));
+    segment.unwrap().write_all_at(b"damage", 1000).unwrap();
     nodes.run("verify --topic t8");
     browser.follow("a", "Partitions");
     browser.wait_for_text("th", "Verified");
     browser.look("partitions");
+    browser.open(&format!("{}broker?id=1", console.url()));
+    browser.wait_for_text("tr", "wrong checksum");
+    browser.look("damage");
     assert_eq!(browser.complaints, Vec::<serde_json::Value>::new());
 }
