@@ -71,8 +71,8 @@ impl Oidc {
         let get = |name: &str| value(properties, &format!("{PREFIX}{name}")).map(str::to_owned);
         let required = |name: &str| get(name).ok_or_else(|| format!("{PREFIX}{name} is missing"));
         let (issuer, scope) = (required("issuer")?, get("scope").unwrap_or_else(|| "openid profile email".to_owned()));
-        if !is_private(&issuer) {
-            return Err(format!("{PREFIX}issuer needs https, or a loopback address"));
+        if !issuer.starts_with("http") || !is_private(&issuer) {
+            return Err(format!("{PREFIX}issuer needs https://, or http:// with a loopback address"));
         }
         if !scope.split(' ').any(|word| word == "openid") {
             return Err(format!("{PREFIX}scope must have the word openid, and spaces between its words"));
@@ -177,6 +177,7 @@ mod tests {
             ("client.id=a", "oidc.issuer is missing"),
             ("issuer=http://127.0.0.1:1", "oidc.client.id is missing"),
             ("issuer=http://login.test client.id=a", "needs https"),
+            ("issuer=127.0.0.1:1 client.id=a", "needs https"),
             ("issuer=http://127.0.0.1:1 client.id=a scope=openid,email", "the word openid"),
             ("issuer=http://127.0.0.1:1 client.id=a token=both", "access or id"),
             ("issuer=http://127.0.0.1:1 client.id=a secret=hush", "oidc.secret is unknown"),

@@ -55,7 +55,8 @@ impl Entry {
         let usable: Vec<&str> = MECHANISMS.into_iter().filter(is_enabled).collect();
         match protection {
             _ if has_oidc && !is_enabled(&"OAUTHBEARER") => {
-                Err("console.oidc.issuer needs OAUTHBEARER on the listener in console.listener.name".to_owned())
+                Err("console.oidc.issuer needs a SASL listener with OAUTHBEARER in sasl.enabled.mechanisms; \
+                     console.listener.name chooses among several listeners".to_owned())
             }
             Protection::Open => Ok(Self::Open),
             Protection::Login { .. } if usable.is_empty() && !has_oidc => {
@@ -132,8 +133,8 @@ impl Policy {
                 "console.anonymous.access is only for a cluster without SASL, client certificates and an authorizer"
             }
             Entry::Login(_) if !is_local && !is_encrypted => {
-                "passwords would cross the network unencrypted: use https in console.listener, or name an https proxy \
-                 in console.url"
+                "logins would cross the network unencrypted: use https in console.listener, name an https proxy \
+                 in console.url, or use a loopback address without console.url"
             }
             Entry::Open | Entry::Token(_) if keys.oidc.is_some() => "oidc.issuer needs --login",
             Entry::Login(_) if keys.oidc.is_some() && !is_local && url.is_none() => {

@@ -43,7 +43,10 @@ impl Provider {
         let document = read(&url, oidc.service.send("GET", &url, None, REQUEST_TIME).await)?;
         if document["issuer"] != oidc.issuer {
             let named = Text(document["issuer"].as_str().unwrap_or_default());
-            return Err(Failure::refused(format!("the provider names another issuer, \"{named}\"")));
+            return Err(Failure::refused(format!(
+                "the provider calls itself \"{named}\", but console.oidc.issuer is \"{}\"",
+                oidc.issuer
+            )));
         }
 
         let optional = |name: &str| document[name].as_str().filter(|url| is_private(url)).map(str::to_owned);
@@ -76,7 +79,9 @@ impl Provider {
         }
         let bearer = if *sends_id_token { id.clone() } else { text("access_token") }.unwrap_or_default();
         let (user, expiry_ms) = user_and_expiry(&bearer, user_claim, now_ms()).map_err(|reason| {
-            Failure::refused(format!("brokers cannot use the token: {reason}. See oidc.token and oidc.parameters"))
+            Failure::refused(format!(
+                "brokers cannot use the token: {reason}. See console.oidc.token and console.oidc.parameters"
+            ))
         })?;
         Ok(Tokens { bearer, user, expiry_ms, id, refresh: text("refresh_token") })
     }
@@ -125,7 +130,11 @@ fn read(url: &str, answer: Result<(u16, Value), String>) -> Result<Value, Failur
 }
 
 pub(super) fn refusal(error: &str, description: &str) -> Failure {
-    let hint = if error == "invalid_client" { "check oidc.client.id and oidc.client.secret" } else { description };
+    let hint = if error == "invalid_client" {
+        "check console.oidc.client.id and console.oidc.client.secret"
+    } else {
+        description
+    };
     let joint = if hint.is_empty() { "" } else { ": " };
     Failure::refused(format!("the provider answers {}{joint}{}", Text(error), Text(hint)))
 }
