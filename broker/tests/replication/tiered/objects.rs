@@ -75,7 +75,8 @@ fn local_retention_uploads_lost_objects_first_and_a_later_loss_is_reported() {
     assert!(are_back(&objects));
     cluster.expect(0, &["a", "b", "c"]);
 
-    until("the local copy is removed", || (!cluster.has_segment(cluster.leader(), 0)).then_some(()));
+    // A follower would upload the object again, too.
+    until("the local copies are removed", || (1..=3).all(|id| !cluster.has_segment(id, 0)).then_some(()));
     fs::remove_file(&objects[0].0).unwrap();
     let (code, said) = cluster.verify("");
     assert!(code == 1 && said.contains("t-0 damaged: The tier lacks offsets between 0 and 0"), "{said}");
