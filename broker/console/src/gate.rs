@@ -19,9 +19,9 @@ use crate::{
     pages,
     policy::{Entry, Policy},
     pool::Pool,
-    sessions::{self, Attempts, Sessions},
+    sessions::{self, Attempts, LOGGER, Sessions},
     view::{self, frame},
-    visit::{Account, Fields, Job, LOGGER, Visit, redirect},
+    visit::{Account, Fields, Job, Visit, redirect},
 };
 
 const CONTENT_SECURITY_POLICY: &str =

@@ -145,6 +145,10 @@ impl fmt::Debug for Oidc {
     }
 }
 
+fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
 fn user_claim(listener: &Properties) -> &str {
     value(listener, &format!("oauthbearer.{USER_CLAIM}")).or_else(|| value(listener, USER_CLAIM)).unwrap_or("sub")
 }

@@ -9,6 +9,8 @@ use std::{
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use subtle::ConstantTimeEq;
 
+/// The name of the logger for logins and actions.
+pub(crate) const LOGGER: &str = "milena.console";
 const IDLE_MAX: Duration = Duration::from_mins(30);
 const SESSIONS_MAX: usize = 100;
 const SESSIONS_PER_USER_MAX: usize = 10;

@@ -16,11 +16,10 @@ use crate::{
     decoder::{Budget, Decoder},
     oidc::Grant,
     pool::Pool,
+    sessions::LOGGER,
     view::text::Text,
 };
 
-/// The name of the logger for logins and actions.
-pub(crate) const LOGGER: &str = "milena.console";
 const FIELDS_MAX: usize = 64;
 
 /// A user's Kafka clients, and the state that the console keeps for that user only.

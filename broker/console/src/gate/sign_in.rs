@@ -8,9 +8,9 @@ use milena_sasl::Login;
 use super::{Gate, HOST_ACL, cookie_of, own_page};
 use crate::{
     oidc::{Failure, Oidc},
-    sessions,
+    sessions::{self, LOGGER},
     view::{self, frame, text::Text},
-    visit::{Account, Fields, LOGGER, redirect},
+    visit::{Account, Fields, redirect},
 };
 
 /// How long a user may take at the provider.

@@ -10,13 +10,10 @@ use milena_sasl::oauth::openid::Bearer;
 use tokio::{runtime::Handle, task::spawn_local, time::sleep};
 
 use super::{
-    Failure,
+    Failure, now_ms,
     provider::{Provider, Tokens},
 };
-use crate::{
-    view::text::{Text, now_ms},
-    visit::LOGGER,
-};
+use crate::sessions::LOGGER;
 
 /// The shortest pause between two refreshes.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -66,7 +63,7 @@ impl Grant {
             let grant = grant.upgrade()?;
             let refresh_token = grant.refresh_token.borrow().clone()?;
             if let Err(Failure { reason, is_outage }) = grant.refresh(&refresh_token).await {
-                tracing::info!(target: LOGGER, "The token of user {} is not refreshed: {reason}", Text(&grant.user));
+                tracing::info!(target: LOGGER, "The token of user {} is not refreshed: {reason}", grant.user.escape_debug());
                 if !is_outage {
                     grant.expiry_ms.set(0);
                     grant.bearer.replace("");

@@ -6,8 +6,7 @@ use milena_net::rest::is_private;
 use milena_sasl::oauth::openid::{Expected, user_and_expiry};
 use serde_json::Value;
 
-use super::{Failure, Oidc, with_query};
-use crate::view::text::{Text, now_ms};
+use super::{Failure, Oidc, now_ms, with_query};
 
 const REQUEST_TIME: Duration = Duration::from_secs(10);
 
@@ -42,7 +41,7 @@ impl Provider {
         let url = format!("{}/.well-known/openid-configuration", oidc.issuer.trim_end_matches('/'));
         let document = read(&url, oidc.service.send("GET", &url, None, REQUEST_TIME).await)?;
         if document["issuer"] != oidc.issuer {
-            let named = Text(document["issuer"].as_str().unwrap_or_default());
+            let named = printable(document["issuer"].as_str().unwrap_or_default());
             return Err(Failure::refused(format!(
                 "the provider calls itself \"{named}\", but console.oidc.issuer is \"{}\"",
                 oidc.issuer
@@ -136,5 +135,10 @@ pub(super) fn refusal(error: &str, description: &str) -> Failure {
         description
     };
     let joint = if hint.is_empty() { "" } else { ": " };
-    Failure::refused(format!("the provider answers {}{joint}{}", Text(error), Text(hint)))
+    Failure::refused(format!("the provider answers {}{joint}{}", printable(error), printable(hint)))
+}
+
+/// Returns the start of a stranger's text, for a page and for a line of the log.
+fn printable(text: &str) -> String {
+    text.chars().take(300).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

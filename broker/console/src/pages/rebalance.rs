@@ -11,11 +11,12 @@ use milena_rebalance::{
 use super::Outcome;
 use crate::{
     form::Form,
+    sessions::LOGGER,
     view::{
         self, badge,
         text::{Lines, Text, bytes, count},
     },
-    visit::{LOGGER, Visit},
+    visit::Visit,
 };
 
 const BUSY: &str = "This console is moving replicas already. Wait, or cancel the moves.";

@@ -69,12 +69,11 @@ impl Directories {
         // Without room for the note, the reason is only in the log of the broker.
         _ = self.with(log_dir, |dir| aside::note_reason(&**dir.disk(), path, reason));
         if let Some(path) = self.rename_to_stray(log_dir, path, partition) {
-            let line =
-                format!("The old log of {partition} is kept as {} after its reassignment: {reason}", path.display());
+            let path = path.display();
             if is_alarm {
-                tracing::error!(target: "kafka.log.LogManager", "{line}");
+                tracing::error!(target: "kafka.log.LogManager", "The old log of {partition} is kept as {path} after its reassignment: {reason}");
             } else {
-                tracing::warn!(target: "kafka.log.LogManager", "{line}");
+                tracing::warn!(target: "kafka.log.LogManager", "The old log of {partition} is not compared, and stays as {path}: {reason}");
             }
         }
     }
