@@ -80,6 +80,15 @@ impl Cluster {
         }
     }
 
+    /// The error code with which a broker answers a consumer at offset 0.
+    fn error_of_first_fetch(&self, id: i32) -> i16 {
+        let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+        let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
+        let answer: FetchResponse =
+            self.ask(id, ApiKey::Fetch, 11, &FetchRequest::default().with_topics(vec![topic])).unwrap();
+        answer.responses[0].partitions[0].error_code
+    }
+
     fn has(&self, id: i32, value: &str) -> bool {
         self.first_bytes(id).windows(value.len()).any(|it| it == value.as_bytes())
     }
@@ -143,11 +152,7 @@ fn a_replica_that_a_read_takes_offline_heals_and_returns() {
     cluster.launch(1);
     cluster.until_in_sync(&[1, 2]);
 
-    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
-    let answer: FetchResponse =
-        cluster.ask(1, ApiKey::Fetch, 11, &FetchRequest::default().with_topics(vec![topic])).unwrap();
-    assert_eq!(answer.responses[0].partitions[0].error_code, ResponseError::KafkaStorageError.code());
+    assert_eq!(cluster.error_of_first_fetch(1), ResponseError::KafkaStorageError.code());
     cluster.until_printed(1, "t-0 is healed, and online again");
 
     cluster.until_in_sync(&[1, 2]);
@@ -306,6 +311,7 @@ fn a_leader_that_has_lost_its_oldest_segment_gets_it_back() {
     assert_eq!(cluster.produce("fourth"), 3);
     let (code, said) = cluster.verify("");
     assert!(code == 1 && said.contains("Broker 1 has lost its oldest segments"), "{said}");
+    assert_eq!(cluster.error_of_first_fetch(1), ResponseError::OffsetNotAvailable.code());
 
     // The evidence outlasts a restart.
     cluster.restart(1);

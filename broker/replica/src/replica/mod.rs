@@ -392,10 +392,13 @@ impl Replicas {
 
     fn take_in(&self, topic_id: Uuid, opened: BTreeMap<i32, Arc<Partition>>) {
         let known = self.topics.load().get(&topic_id).cloned().unwrap_or_default();
-        let all: BTreeMap<_, _> =
-            known.iter().map(|(index, known)| (*index, Arc::clone(known))).chain(opened).collect();
-        let all = Arc::new(all);
+        let all = known.iter().chain(&opened).map(|(index, partition)| (*index, Arc::clone(partition)));
+        let all = Arc::new(all.collect::<BTreeMap<_, _>>());
         self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&all)));
+        // Healing forgets the damage of a replica that it does not find, so it hears of these only now.
+        for partition in opened.into_values().filter(|partition| partition.reader().lost_from().is_some()) {
+            self.host.damage.on_lost_head(partition.place());
+        }
         self.host.unreported.add([topic_id]);
     }
 

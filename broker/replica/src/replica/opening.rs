@@ -243,12 +243,8 @@ impl Replicas {
         };
         // Known damage belongs to an earlier log of this replica.
         self.host.damage.forget((topic.id, index));
-        if opened.log.reader().lost_from().is_some() {
-            if image.features.checks_replicas() {
-                self.host.damage.on_lost_head((topic.id, index));
-            } else {
-                opened.log.give_up_below(Offset::MAX)?;
-            }
+        if opened.log.reader().lost_from().is_some() && !image.features.checks_replicas() {
+            opened.log.give_up_below(Offset::MAX)?;
         }
         let replication = self.replication(image, &topic.name, config);
         Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))

@@ -123,7 +123,7 @@ impl Scrubber {
             return Err(Obstacle::cheap("its replica is offline"));
         };
 
-        let heals_head = damaged.lacks_head && matches!(job, Job::Heal);
+        let heals_head = matches!(job, Job::Heal);
         let (aims, preferred) = match job {
             Job::Fill(offsets) => {
                 (offsets.into_iter().map(|it| (Aim::Gaps(it), "it had a gap".to_owned())).collect(), None)

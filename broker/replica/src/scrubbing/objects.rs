@@ -130,6 +130,11 @@ impl Objects<'_> {
         }
         let Some(first) = lost.first().map(|kind| segment.id.object(*kind)) else { return Ok(None) };
 
+        // Retention may have removed the segment while the store was asked.
+        if self.node.image().tiers.get(place.0, place.1).start >= segment.extent.end {
+            return Ok(None);
+        }
+
         // If the store is an empty directory or another bucket, the objects are not lost, and must not be uploaded there.
         self.remote.identify(&self.node.image()).await.map_err(TierError::from)?;
         let is_uploaded = match index {

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metrics::verification::{Request, Verdict, Verification};
 use milena_protocol::Offset;
 
@@ -310,7 +311,13 @@ impl<'a> Pass<'a> {
     /// is a retention that the leader can rule out.
     async fn check_starts(&mut self) {
         let (config, leader) = (self.partition.config(), self.scrubber.node.id);
-        if config.remote_storage_enable || config.retention_bytes >= 0 || self.partition.reader().is_compacted() {
+        // The share coordinator deletes its records all the time.
+        let is_pruned = &*self.partition.topic_partition.topic == SHARE_GROUPS_TOPIC;
+        if is_pruned
+            || config.remote_storage_enable
+            || config.retention_bytes >= 0
+            || self.partition.reader().is_compacted()
+        {
             return;
         }
         let expired = self.scrubber.node.now().saturating_sub(config.retention_ms).saturating_add(CLOCK_SLACK_MS);
@@ -324,9 +331,10 @@ impl<'a> Pass<'a> {
             let kept = || crate::env::blocking(|| reader.offset_for_timestamp(unexpired, start)).ok().flatten();
             if status.lost_from.is_none() && start > reader.log_start_offset() && kept().is_some() {
                 let lost = describe(std::slice::from_ref(&(reader.log_start_offset()..start)));
-                let cure = "Stop it, move the partition's directory away, and start it before it leads";
+                // DeleteRecords under an earlier leader may have reached only this follower.
+                let cure = "Unless they were deleted, stop it, move the partition's directory away, and start it before it leads";
                 self.find(
-                    Verdict::Damaged,
+                    Verdict::NotSeen,
                     format!("Broker {broker} lacks the offsets {lost}, which have not expired. {cure}"),
                 );
             }

@@ -194,6 +194,10 @@ impl Partition {
     fn read_locally(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
         let (cuts, epoch, start) = (self.reader.cuts(), spec.last_fetched_epoch, spec.fetch_offset);
         let bounds = self.reader.bounds(published.high_watermark, epoch);
+        // Out of range, a consumer would skip records that may come back.
+        if start < bounds.log_start_offset && self.reader.lost_from().is_some_and(|from| from <= start) {
+            return Err(Refusal::OffsetNotAvailable.into());
+        }
         let mut fetched = Fetched::nothing(published, &bounds);
         if let ReadPosition::Diverges(end) = read_position(start, epoch, bounds.log_start_offset, bounds.epoch_end)? {
             fetched.found = Found::Diverging(end);
