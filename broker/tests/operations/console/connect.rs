@@ -17,7 +17,7 @@ use super::{
 
 /// The name of the missing folder to which the sink `broken` writes. Its task's exception quotes it.
 const SECRET: &str = "hunter2-folder";
-const SINK: &str = "to file/<b>";
+const SINK: &str = "to file?<b>";
 
 fn start_worker(nodes: &Nodes, port: u16) -> Running {
     let (dir, tools) = (nodes.dir(), tools().display().to_string());
