@@ -395,11 +395,15 @@ impl Replicas {
         let all = known.iter().chain(&opened).map(|(index, partition)| (*index, Arc::clone(partition)));
         let all = Arc::new(all.collect::<BTreeMap<_, _>>());
         self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&all)));
-        // Healing forgets the damage of a replica that it does not find, so it hears of these only now.
-        for partition in opened.into_values().filter(|partition| partition.reader().lost_from().is_some()) {
+        self.note_lost_heads(opened.into_values());
+        self.host.unreported.add([topic_id]);
+    }
+
+    /// Call it once the partitions are hosted: healing forgets the damage of a replica that it does not find.
+    fn note_lost_heads(&self, partitions: impl IntoIterator<Item = Arc<Partition>>) {
+        for partition in partitions.into_iter().filter(|partition| partition.reader().lost_from().is_some()) {
             self.host.damage.on_lost_head(partition.place());
         }
-        self.host.unreported.add([topic_id]);
     }
 
     /// Whether this broker had a replica by the metadata before the change that is being acted on.

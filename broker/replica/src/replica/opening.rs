@@ -59,6 +59,7 @@ impl Replicas {
             topics.entry(partition.topic_id).or_default().insert(partition.topic_partition.partition, partition);
         }
         self.topics.store(Arc::new(topics.into_iter().map(|(id, partitions)| (id, Arc::new(partitions))).collect()));
+        self.note_lost_heads(self.all());
         self.outdated.lock().extend(outdated.iter().copied());
         for log_dir in outdated {
             self.forget_removed(log_dir);
