@@ -24,6 +24,10 @@ const CLEANED: u32 = 0x4D4F;
 const KEEPS_WAITING: u32 = 0x4D50;
 /// The tag of [`Replica::lane`].
 const LANE: u32 = 0x4D51;
+/// The tag of [`FetchPartition::stream`].
+const STREAM: u32 = 0x4D54;
+/// The tag of [`Replica::idle_wait_ms`].
+const IDLE_WAIT: u32 = 0x4D55;
 
 /// The fewest bytes of a topic and of a partition.
 const TOPIC_BYTES: usize = 3;
@@ -69,6 +73,8 @@ pub struct Replica {
     pub keeps_waiting: bool,
     /// Which of its fetchers asks.
     pub lane: Lane,
+    /// How long the answer may wait while the leader has nothing at all to tell. With 0, `max_wait_ms` applies.
+    pub idle_wait_ms: i32,
 }
 
 /// One of the fetchers that a follower has for a leader (`num.replica.fetchers`).
@@ -112,6 +118,38 @@ pub struct FetchPartition {
     pub cleaned: Offset,
     /// Whether consumers read from the follower.
     pub has_readers: bool,
+    /// Whether the leader may send ahead.
+    pub stream: Stream,
+}
+
+/// A stream is a series of rows for one partition that a leader sends without waiting for the follower's next fetch.
+/// The follower numbers its streams.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stream {
+    /// The fetch asks for one row.
+    None,
+    /// The fetch asks for this stream, from the fetch offset on.
+    Opens(i32),
+    /// The fetch asks for nothing. It only reports how far the follower has written this stream.
+    Reports(i32),
+}
+
+impl Stream {
+    /// The number of the stream, if there is one.
+    pub fn id(self) -> Option<i32> {
+        if let Self::Opens(id) | Self::Reports(id) = self { Some(id) } else { None }
+    }
+
+    fn read(field: &mut Reader<'_>) -> Result<Self, WireError> {
+        let id = field.int32()?;
+        Ok(if field.int8()? == 0 { Self::Opens(id) } else { Self::Reports(id) })
+    }
+
+    fn bytes(self) -> [u8; 5] {
+        let mut bytes = [u8::from(matches!(self, Self::Reports(_))); 5];
+        bytes[..4].copy_from_slice(&self.id().unwrap_or(0).to_be_bytes());
+        bytes
+    }
 }
 
 impl Lane {
@@ -128,6 +166,7 @@ impl Replica {
         serves_consumers: false,
         keeps_waiting: false,
         lane: Lane::ONLY,
+        idle_wait_ms: 0,
     };
 
     fn read_tag(&mut self, tag: u32, field: &mut Reader<'_>, version: i16) -> Result<(), WireError> {
@@ -138,6 +177,7 @@ impl Replica {
             SERVES_CONSUMERS => self.serves_consumers = true,
             PROOF => self.incarnation_id = Uuid::from_slice(field.take(field.remaining())?).ok(),
             KEEPS_WAITING => self.keeps_waiting = true,
+            IDLE_WAIT => self.idle_wait_ms = field.int32().unwrap_or(0),
             LANE => {
                 if let Ok(&[index, count]) = field.take(2) {
                     self.lane = Lane { index, count };
@@ -193,7 +233,7 @@ impl FetchRequest {
         }
         body.put_slice(&[1, 1]);
 
-        let Replica { id, epoch, incarnation_id, serves_consumers, keeps_waiting, lane } = self.replica;
+        let Replica { id, epoch, incarnation_id, serves_consumers, keeps_waiting, lane, idle_wait_ms } = self.replica;
         let mut state = [0; 13];
         state[..4].copy_from_slice(&id.to_be_bytes());
         state[4..12].copy_from_slice(&epoch.to_be_bytes());
@@ -205,6 +245,7 @@ impl FetchRequest {
                 (incarnation_id.is_some(), PROOF, incarnation_id.unwrap_or_default().as_bytes()),
                 (keeps_waiting, KEEPS_WAITING, &[]),
                 (lane != Lane::ONLY, LANE, &[lane.index, lane.count]),
+                (idle_wait_ms > 0, IDLE_WAIT, &idle_wait_ms.to_be_bytes()),
             ],
         );
     }
@@ -222,6 +263,7 @@ impl FetchPartition {
             high_watermark: Offset::MAX,
             cleaned: 0,
             has_readers: false,
+            stream: Stream::None,
         };
         body.tagged_fields(|tag, field| {
             match (tag, version) {
@@ -229,6 +271,7 @@ impl FetchPartition {
                 (1, _) => partition.high_watermark = field.int64()?,
                 (HAS_READERS, _) => partition.has_readers = true,
                 (CLEANED, _) => partition.cleaned = field.int64().unwrap_or(0),
+                (STREAM, _) => partition.stream = Stream::read(field).unwrap_or(Stream::None),
                 _ => {}
             }
             Ok(())
@@ -249,6 +292,7 @@ impl FetchPartition {
                 (true, 1, &self.high_watermark.to_be_bytes()),
                 (self.has_readers, HAS_READERS, &[]),
                 (self.cleaned > 0, CLEANED, &self.cleaned.to_be_bytes()),
+                (self.stream != Stream::None, STREAM, &self.stream.bytes()),
             ],
         );
     }

@@ -39,6 +39,8 @@ pub const KEEPS_WAITING: u32 = 0x4D50;
 pub const READ_FOR: u32 = 0x4D52;
 /// The tag of [`PartitionResponse::gap_end`]; Kafka has no such field.
 pub const GAP_END: u32 = 0x4D53;
+/// The tag of [`PartitionResponse::next_row`]; Kafka has no such field.
+pub const NEXT_ROW: u32 = 0x4D54;
 
 /// An answer to Fetch. Fields that a version does not have are left out silently.
 #[derive(Clone, Debug, Default)]
@@ -93,12 +95,25 @@ pub struct PartitionResponse {
     pub read_for: Option<EpochEndOffset>,
     /// For Milena's followers (v12+): the log has no batch from the fetch offset up to this one. 0 is left out.
     pub gap_end: Offset,
+    /// For Milena's followers (v12+): another row follows without a further fetch.
+    pub next_row: Option<NextRow>,
     /// Aborted transactions among the records (v4+): null for read_uncommitted, a list for read_committed.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Where the consumer should read instead (v11+), -1 for here.
     pub preferred_read_replica: i32,
     /// The records; empty if none, never null.
     pub records: Vec<Chunk>,
+}
+
+/// The row that continues a [stream](crate::fetch_request::Stream).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NextRow {
+    /// The number of the stream.
+    pub stream: i32,
+    /// The epoch of the last batch before it.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// The offset that it is read for.
+    pub fetch_offset: Offset,
 }
 
 impl PartitionResponse {
@@ -117,6 +132,7 @@ impl PartitionResponse {
             keeps_waiting: false,
             read_for: None,
             gap_end: 0,
+            next_row: None,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Vec::new(),
@@ -393,6 +409,7 @@ struct PartitionTags {
     keeps_waiting: bool,
     read_for: Option<EpochEndOffset>,
     gap_end: Option<Offset>,
+    next_row: Option<NextRow>,
 }
 
 impl PartitionTags {
@@ -405,6 +422,7 @@ impl PartitionTags {
             keeps_waiting: partition.keeps_waiting,
             read_for: partition.read_for,
             gap_end: Some(partition.gap_end).filter(|offset| *offset > 0),
+            next_row: partition.next_row,
         }
     }
 
@@ -415,7 +433,8 @@ impl PartitionTags {
             + u8::from(self.cleaned_everywhere.is_some())
             + u8::from(self.keeps_waiting)
             + u8::from(self.read_for.is_some())
-            + u8::from(self.gap_end.is_some());
+            + u8::from(self.gap_end.is_some())
+            + u8::from(self.next_row.is_some());
         head.put_u8(count);
         // Each: tag, size, the struct, its own empty tagged fields.
         if let Some(tag) = self.diverging_epoch {
@@ -455,6 +474,13 @@ impl PartitionTags {
             put_uvarint(head, GAP_END);
             head.put_u8(8);
             head.put_i64(offset);
+        }
+        if let Some(tag) = self.next_row {
+            put_uvarint(head, NEXT_ROW);
+            head.put_u8(16);
+            head.put_i32(tag.stream);
+            head.put_i32(tag.last_fetched_epoch);
+            head.put_i64(tag.fetch_offset);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! A follower may have several fetches of a partition in flight, and the answer to the first changes its log. So a row opens only
 //! for a log that is still at the row's position.
 
+use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{LeaderEpoch, Offset};
 
 use crate::follower::{FetchAnswer, FollowerFetch};
@@ -23,6 +24,13 @@ impl FollowerFetch {
     pub fn position(&self) -> FetchPosition {
         let Self { leader_epoch, fetch_offset, last_fetched_epoch, .. } = *self;
         FetchPosition { leader_epoch, fetch_offset, last_fetched_epoch }
+    }
+
+    /// The fetch that the follower would send after it has appended the batches up to `last`. A leader may read for it ahead of
+    /// time, but must not count it as the follower's progress.
+    #[must_use]
+    pub fn after(&self, last: &BatchHeader) -> Self {
+        Self { fetch_offset: last.next_offset(), last_fetched_epoch: last.leader_epoch, ..*self }
     }
 }
 

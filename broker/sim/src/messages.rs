@@ -8,6 +8,7 @@ use milena_metadata::decide::ChangeTier;
 use milena_metadata::log_report::LogReport;
 use milena_partition::{AlterPartition, AlterPartitionOutcome, FetchAnswer, FollowerFetch, Refusal};
 use milena_protocol::file_range::FileRange;
+use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{LeaderEpoch, Offset};
 
 /// Who sends and receives.
@@ -30,20 +31,68 @@ pub(crate) struct Envelope {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
-    Register { incarnation: u128, previous_broker_epoch: i64 },
-    Registered { incarnation: u128, broker_epoch: Option<i64> },
-    Heartbeat { broker_epoch: i64, metadata_offset: i64, wants_shut_down: bool },
-    HeartbeatAnswer { broker_epoch: i64, should_shut_down: bool },
-    AlterPartition { broker_epoch: i64, change: AlterPartition },
-    AlterPartitionAnswer { change: AlterPartition, outcome: AlterPartitionOutcome },
-    ReportLog { broker_epoch: i64, report: LogReport },
+    Register {
+        incarnation: u128,
+        previous_broker_epoch: i64,
+    },
+    Registered {
+        incarnation: u128,
+        broker_epoch: Option<i64>,
+    },
+    Heartbeat {
+        broker_epoch: i64,
+        metadata_offset: i64,
+        wants_shut_down: bool,
+    },
+    HeartbeatAnswer {
+        broker_epoch: i64,
+        should_shut_down: bool,
+    },
+    AlterPartition {
+        broker_epoch: i64,
+        change: AlterPartition,
+    },
+    AlterPartitionAnswer {
+        change: AlterPartition,
+        outcome: AlterPartitionOutcome,
+    },
+    ReportLog {
+        broker_epoch: i64,
+        report: LogReport,
+    },
     Metadata(Image),
-    Fetch { fetch: FollowerFetch, high_watermark: Offset },
-    FetchAnswer { fetch: FollowerFetch, answer: Result<FetchAnswer, Refusal>, records: Payload },
-    Produce { batch: u64, acks: i16, records: Bytes },
-    ProduceAnswer { batch: u64, outcome: Result<Offset, ProduceError> },
-    Read { leader_epoch: LeaderEpoch, offset: Offset, last_fetched_epoch: LeaderEpoch },
-    ReadAnswer { outcome: Result<ReadAnswer, Refusal> },
+    Fetch {
+        fetch: FollowerFetch,
+        high_watermark: Offset,
+    },
+    FetchAnswer {
+        fetch: FollowerFetch,
+        answer: Result<FetchAnswer, Refusal>,
+        records: Payload,
+    },
+    /// A row that the leader has read for a fetch that the follower has not sent yet.
+    RowAhead {
+        fetch: FollowerFetch,
+        answer: FetchAnswer,
+        records: Payload,
+    },
+    Produce {
+        batch: u64,
+        acks: i16,
+        records: Bytes,
+    },
+    ProduceAnswer {
+        batch: u64,
+        outcome: Result<Offset, ProduceError>,
+    },
+    Read {
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        last_fetched_epoch: LeaderEpoch,
+    },
+    ReadAnswer {
+        outcome: Result<ReadAnswer, Refusal>,
+    },
     DeleteRecords,
     ChangeTier(Box<ChangeTier>),
 }
@@ -101,6 +150,11 @@ pub(crate) enum Payload {
 }
 
 impl Payload {
+    /// The header of the last whole batch.
+    pub(crate) fn last_batch(&self) -> Option<BatchHeader> {
+        milena_storage::batch_headers(&self.clone().arrive()?).last()
+    }
+
     /// The bytes that arrive; `None` if the file has become too short, which breaks the connection.
     pub(crate) fn arrive(self) -> Option<Vec<u8>> {
         match self {

@@ -20,7 +20,7 @@ use milena_protocol::types::Timestamp;
 
 pub use os::OsDisk;
 pub(crate) use resident::PageCache;
-pub use resident::read_resident;
+pub use resident::{make_resident, read_resident};
 pub use sim::{Crash, Fault, SimDisk};
 pub(crate) use waiting::may_wait;
 pub use waiting::without_waiting;

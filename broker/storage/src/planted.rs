@@ -123,6 +123,8 @@ pub enum Bug {
     MirrorTheFence,
     /// A follower takes each row of its leader for the answer to its newest fetch of that partition.
     RowAnswersNewestFetch,
+    /// A leader counts the records that it has sent ahead as written by the follower.
+    CountSentRecords,
     /// A broker opens its logs before its metadata has reached its registration.
     ActBeforeRegistration,
     /// The way back names only the first partition that has records of its own.
@@ -173,7 +175,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 60] = [
+const BUGS: [Bug; 61] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -229,6 +231,7 @@ const BUGS: [Bug; 60] = [
     Bug::CopyOnlySetConfigs,
     Bug::MirrorTheFence,
     Bug::RowAnswersNewestFetch,
+    Bug::CountSentRecords,
     Bug::ActBeforeRegistration,
     Bug::NameFirstPartition,
     Bug::PartAtStopOffset,

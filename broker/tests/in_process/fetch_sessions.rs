@@ -278,6 +278,7 @@ fn plan(fixture: &Fixture, slots: &mut Slots, fetch_offset: i64) -> (bool, Optio
         high_watermark: i64::MAX,
         cleaned: 0,
         has_readers: false,
+        stream: fetch_request::Stream::None,
     };
     slots.begin_full();
     slots.name(&TopicKey::Name("t".into()), &[asked]);

@@ -63,6 +63,29 @@ fn with_damage(mut cluster: Cluster, replicas: &[i32], before_the_damage: impl F
 }
 
 #[test]
+fn a_consumer_gets_a_damaged_batch_only_while_reads_are_unverified() {
+    const KEY: &str = "unverified.device.reads.enable";
+    let mut cluster = Cluster::alone();
+    cluster.create_topic(&[1]);
+    cluster.alter_config(ConfigResourceType::Broker, KEY, Some("true"));
+    cluster.produce("second");
+    cluster.produce("third");
+    cluster.stop(1);
+    cluster.damage(1, "second");
+    cluster.launch(1);
+
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
+    until("the batch is served", || {
+        let request = FetchRequest::default().with_topics(vec![topic.clone()]);
+        let answer: FetchResponse = cluster.ask(1, ApiKey::Fetch, 11, &request)?;
+        answer.responses[0].partitions[0].records.as_ref()?.windows(6).any(|it| it == b"recond").then_some(())
+    });
+    cluster.alter_config(ConfigResourceType::Broker, KEY, None);
+    cluster.until_offline(1);
+}
+
+#[test]
 fn a_single_node_loses_only_the_damaged_batch() {
     let mut cluster = with_damage(Cluster::alone(), &[1], |_| ());
     cluster.stop(1);

@@ -10,6 +10,7 @@ mod former;
 mod hanging;
 mod hints;
 mod impostors;
+mod long_link;
 mod misrouted;
 mod moves;
 mod outages;

@@ -22,6 +22,7 @@ fn expected(version: i16) -> FetchRequest {
         high_watermark: if version >= 18 { 7 } else { Offset::MAX },
         cleaned: 0,
         has_readers: false,
+        stream: Stream::None,
     };
     let forgotten = (version >= 7).then(|| FetchTopic { name: Arc::clone(&name), id, partitions: vec![8, 9] });
     FetchRequest {
@@ -124,4 +125,17 @@ fn a_followers_request_has_the_tags_that_earlier_releases_read() {
     request.encode(&mut body);
     assert_eq!(FetchRequest::decode(&body, 18), Ok(request));
     assert_eq!(messages::FetchRequest::decode(&mut Bytes::from(body), 18).unwrap(), reference);
+}
+
+#[test]
+fn streams_and_the_idle_wait_travel_in_tags_that_earlier_releases_skip() {
+    let mut request = FetchRequest { forgotten: Vec::new(), rack_id: Arc::default(), ..expected(18) };
+    request.replica.idle_wait_ms = 5_000;
+    request.topics[0].partitions[0].stream = Stream::Opens(7);
+    request.topics[0].partitions[1].stream = Stream::Reports(-2);
+
+    let mut body = Vec::new();
+    request.encode(&mut body);
+    assert_eq!(FetchRequest::decode(&body, 18), Ok(request));
+    assert!(messages::FetchRequest::decode(&mut Bytes::from(body), 18).is_ok());
 }

@@ -9,3 +9,5 @@ pub mod replication_quota;
 pub mod session;
 pub mod slots;
 mod warm;
+
+pub use warm::ColdReads;

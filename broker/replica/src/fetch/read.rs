@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use milena_partition::ClientMetadata;
 use milena_protocol::Timestamp;
-use milena_protocol::file_range::Chunk;
+use milena_protocol::file_range::{Chunk, FileRange};
+use milena_protocol::record_batch::BatchHeader;
+use milena_storage::batch_headers;
 use tokio::time::{Instant, timeout_at};
 
 use super::slots::{Offsets, Position, Sent, Slots, Wanted};
@@ -171,12 +173,12 @@ impl Room {
 
 impl Read<'_> {
     /// Waits for records. Returns a row for each slot that is not quiet, in the order of reading.
-    pub async fn records(&self, slots: &mut Slots) -> Vec<Row> {
+    pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<Row> {
         let mut rows = self.planned(slots).await;
         for row in &mut rows {
             let (Ok(fetched), Some(partition)) = (&mut row.outcome, &row.partition) else { continue };
             let Some(local) = fetched.found.take_local() else { continue };
-            match checked(partition, local).await {
+            match ready(partition, local, cold).await {
                 Ok(chunk) => row.records = Some(chunk),
                 Err(error) => row.outcome = Err(Failure::Partition(error)),
             }
@@ -368,10 +370,33 @@ impl Read<'_> {
 /// The device refused or a batch is damaged, which takes the log dir or the partition offline; or a truncation took the range;
 /// or the cached copy of a tiered chunk is damaged.
 pub async fn checked(partition: &Partition, local: LocalRange) -> Result<Chunk, PartitionError> {
+    ready(partition, local, warm::ColdReads::Verified).await
+}
+
+/// As [`checked`], but ends with a whole batch, and returns the header of that one.
+pub async fn checked_whole(
+    partition: &Partition,
+    local: LocalRange,
+) -> Result<(Chunk, Option<BatchHeader>), PartitionError> {
+    let check = if let Check::Log(check) = &local.check { Some(check.clone()) } else { None };
+    Ok(match checked(partition, local).await? {
+        Chunk::File(range) => match check.and_then(|check| check.last_whole_batch(range.len)) {
+            Some((last, len)) => (Chunk::File(FileRange { len, ..range }), Some(last)),
+            None => (Chunk::File(range), None),
+        },
+        Chunk::Bytes(bytes) => {
+            let (last, len) =
+                batch_headers(&bytes).fold((None, 0), |(_, len), it| (Some(it), len + it.size_in_bytes()));
+            (Chunk::Bytes(bytes.slice(..len)), last)
+        }
+    })
+}
+
+async fn ready(partition: &Partition, local: LocalRange, cold: warm::ColdReads) -> Result<Chunk, PartitionError> {
     let LocalRange { range, check, just_written, cuts } = local;
     match check {
         Check::Log(check) => {
-            warm::ready(range, just_written, check).await.map_err(|error| error.take_offline(partition, cuts))
+            warm::ready(range, just_written, check, cold).await.map_err(|error| error.take_offline(partition, cuts))
         }
         Check::Tier(chunk) => Ok(Box::pin(chunk.check(&range)).await.map(|()| Chunk::File(range))?),
     }

@@ -5,7 +5,9 @@
 //! A small warm range is taken from memory or read at once; a large one is left to `sendfile`. A source without a descriptor has no page cache
 //! and is read and checked each time.
 //!
-//! Without this a `sendfile` of a cold range would stall every connection on that thread (KAFKA-7504).
+//! With `unverified.device.reads.enable`, the other thread only brings a consumer's range into the page cache. It stays unverified.
+//!
+//! Without that thread a `sendfile` of a cold range would stall every connection on that thread (KAFKA-7504).
 
 use std::cell::Cell;
 use std::io;
@@ -36,6 +38,15 @@ thread_local! {
     static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
+/// Whether bytes from the device are verified before they are sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ColdReads {
+    /// A damaged batch is never sent.
+    Verified,
+    /// `unverified.device.reads.enable`
+    Unverified,
+}
+
 /// Why a cold range is not served.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ColdReadError {
@@ -60,12 +71,22 @@ impl ColdReadError {
 }
 
 /// Makes a range into something that can be sent without waiting for the device.
-pub(super) async fn ready(range: FileRange, just_written: bool, check: RangeCheck) -> Result<Chunk, ColdReadError> {
+pub(super) async fn ready(
+    range: FileRange,
+    just_written: bool,
+    check: RangeCheck,
+    cold: ColdReads,
+) -> Result<Chunk, ColdReadError> {
     if let Some(chunk) = at_once(&range, just_written, &check) {
         return Ok(chunk);
     }
     let path = check.path();
-    match crate::env::spawn_blocking(move || verified(range.len, check)).await {
+    let read = move || {
+        let unverified = if cold == ColdReads::Unverified { unverified(range.len, &check) } else { None };
+        // A read that has failed is repeated by the one that can say why.
+        unverified.map_or_else(|| verified(range.len, check), Ok)
+    };
+    match crate::env::spawn_blocking(read).await {
         Ok(result) => result.map(Chunk::File),
         Err(_) => Err(DiskError::new("read", &path)(io::Error::other("the reading thread ended")).into()),
     }
@@ -88,6 +109,12 @@ fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<
     }
     let mut buffer = BytesMut::zeroed(range.len);
     (disk::read_resident(descriptor, &mut buffer, range.position) == range.len).then(|| Chunk::Bytes(buffer.freeze()))
+}
+
+/// Brings the first `len` planned bytes into the page cache, if that is possible. Blocks.
+fn unverified(len: usize, check: &RangeCheck) -> Option<FileRange> {
+    let range = check.cold_range(len);
+    disk::make_resident(range.source.descriptor()?, range.position, len).then_some(range)
 }
 
 /// Reads and verifies the first `len` planned bytes, and returns those to send. Blocks.
@@ -332,6 +359,34 @@ mod tests {
             std::fs::read(&path).unwrap();
             assert!(!is_served(&log, 99, 1));
             assert!(is_served(&log, 98, 1) && is_warm(&log, 98));
+        }
+    }
+
+    #[test]
+    fn an_unverified_read_does_not_spare_a_follower_the_check() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
+        log.append_as_follower(&batch(0, 10_000), 0).unwrap();
+        log.close(0).unwrap();
+        let log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
+        let path = dir.path().join("topic-0/00000000000000000000.log");
+        let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
+        file.write_all_at(&[0], 5_000).unwrap();
+
+        let (range, check) = plan(&log, 0, 1 << 20);
+        assert_eq!(unverified(range.len, &check).map(|sent| sent.len), Some(range.len));
+        assert!(!is_served(&log, 0, 1 << 20));
+        file.set_len(5_000).unwrap();
+        assert!(unverified(range.len, &check).is_none());
+    }
+
+    #[test]
+    fn the_last_whole_batch_is_found_wherever_a_range_ends() {
+        let (mut log, size) = (open(&SimDisk::new(1)), batch(0, 5).len());
+        log.append_as_follower(&[3, 4, 9, 10].map(|offset| batch(offset, 5)).concat(), 0).unwrap();
+        for len in size..=3 * size {
+            let (header, whole) = plan(&log, 4, len).1.last_whole_batch(len).unwrap();
+            assert_eq!((header.next_offset(), whole), ([5, 10, 11][len / size - 1], len / size * size));
         }
     }
 

@@ -3,6 +3,8 @@
 //! Each fetcher of a follower has one session. It names a partition to say how far its log reaches, and then waits for it until an answer
 //! has a row for it; after that it names the partition again. A row with only a new high watermark does not end the wait. An append makes a partition ready for those who wait, so a
 //! fetch looks at nothing but what has news, however many partitions there are.
+//!
+//! In a stream, the leader itself renews the wait after each row, at the end of that row. The follower only reports its progress.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,17 +28,29 @@ const ENDED: i32 = -1;
 /// How long replicas wait that the limit of replication holds back, before they are looked at again.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
 
+/// A stream ends after so many rows without a report: the follower has given it up, or waits for its disk.
+const UNREPORTED_MAX: u32 = 40;
+
 /// What a follower waits for.
 #[derive(Debug, Clone)]
 pub struct Waiting {
     /// The partition that this broker leads.
     pub partition: Arc<Partition>,
-    /// How far the follower's log reaches.
+    /// Where the next row begins: at the end of the follower's log, or of the rows that were sent ahead.
     pub fetch: FollowerFetch,
     /// `partition_max_bytes`
     pub max_bytes: i32,
     /// Consumers read from the follower, so it must hear at once of a moved high watermark.
     pub has_readers: bool,
+    /// The number of the stream, if the follower has opened one.
+    pub stream: Option<i32>,
+}
+
+#[derive(Debug)]
+struct OpenStream {
+    id: i32,
+    /// The rows since the follower's last report.
+    unreported: u32,
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +66,10 @@ struct State {
     has_readers: BTreeSet<Key>,
     /// Held back by the limit of replication, and since when.
     throttled: Option<(Instant, Vec<Key>)>,
+    /// An entry stays while a row of its partition is read.
+    streams: BTreeMap<Key, OpenStream>,
+    /// The request waits longer than usual, so a moved high watermark must wake it.
+    is_resting: bool,
 }
 
 /// The session of one follower.
@@ -70,9 +88,23 @@ pub struct FollowerSession {
 impl State {
     /// It waits no more: the follower names it again after the answer.
     fn take(&mut self, key: &Key) -> Option<Waiting> {
-        let has_readers = self.has_readers.remove(key);
-        let (partition, fetch, max_bytes) = self.waiting.remove(key)?;
-        Some(Waiting { partition: partition.upgrade()?, fetch, max_bytes, has_readers })
+        let waiting = self.get(key);
+        self.has_readers.remove(key);
+        if self.waiting.remove(key).is_some() && waiting.is_none() {
+            self.streams.remove(key);
+        }
+        waiting
+    }
+
+    fn get(&self, key: &Key) -> Option<Waiting> {
+        let (partition, fetch, max_bytes) = self.waiting.get(key)?;
+        let (has_readers, stream) = (self.has_readers.contains(key), self.streams.get(key).map(|stream| stream.id));
+        Some(Waiting { partition: partition.upgrade()?, fetch: *fetch, max_bytes: *max_bytes, has_readers, stream })
+    }
+
+    /// Returns whether this stream was open.
+    fn close(&mut self, key: Key, id: Option<i32>) -> bool {
+        self.streams.get(&key).is_some_and(|stream| Some(stream.id) == id) && self.streams.remove(&key).is_some()
     }
 }
 
@@ -105,10 +137,46 @@ impl FollowerSession {
 
     /// The follower waits for a partition. `high_watermark` is what it knows of that.
     pub fn wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset) {
-        let Waiting { partition, fetch, max_bytes, has_readers } = waiting;
+        self.hold(waiting, high_watermark, 0);
+    }
+
+    /// A row of a stream is about to be sent. Waits for the row at `next`, and returns true; or ends the stream.
+    pub fn send_ahead(self: &Arc<Self>, sent: Waiting, next: Option<FollowerFetch>, high_watermark: Offset) -> bool {
+        let (mut state, key) = (self.state.lock(), key_of(&sent.partition));
+        let open = state.streams.get(&key).filter(|open| Some(open.id) == sent.stream);
+        let unreported = open.map(|open| open.unreported + 1).filter(|rows| *rows <= UNREPORTED_MAX);
+        let (Some(fetch), Some(unreported)) = (next, unreported) else {
+            state.close(key, sent.stream);
+            return false;
+        };
+        drop(state);
+        self.hold(Waiting { fetch, ..sent }, high_watermark, unreported);
+        true
+    }
+
+    /// The follower has reported its progress in a stream. If the leader refuses that, the next row is the last one. The follower
+    /// then sends an ordinary fetch, and hears the reason.
+    pub fn on_report(&self, key: Key, id: i32, is_accepted: bool) {
+        let mut state = self.state.lock();
+        if is_accepted {
+            if let Some(open) = state.streams.get_mut(&key).filter(|open| open.id == id) {
+                open.unreported = 0;
+            }
+        } else if state.close(key, Some(id)) {
+            drop(state);
+            self.ready(key);
+        }
+    }
+
+    fn hold(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset, unreported: u32) {
+        let Waiting { partition, fetch, max_bytes, has_readers, stream } = waiting;
         let key = key_of(&partition);
         {
             let mut state = self.state.lock();
+            match stream {
+                Some(id) => state.streams.insert(key, OpenStream { id, unreported }),
+                None => state.streams.remove(&key),
+            };
             state.waiting.insert(key, (partition.weak(), fetch, max_bytes));
             if has_readers {
                 state.has_readers.insert(key);
@@ -133,7 +201,17 @@ impl FollowerSession {
             self.ready(key);
         } else {
             state.committed.insert(key);
+            if std::mem::take(&mut state.is_resting) {
+                self.changed.notify_one();
+            }
         }
+    }
+
+    /// Whether the request may wait longer than usual: no news waits for its usual deadline.
+    pub fn rest(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_resting = state.committed.is_empty() && state.throttled.is_none();
+        state.is_resting
     }
 
     fn ready(&self, key: Key) {
@@ -162,7 +240,7 @@ impl FollowerSession {
 
     /// A partition that was ready has to wait for the limit of replication.
     pub fn put_back(&self, waiting: Waiting, now: Instant) {
-        let Waiting { partition, fetch, max_bytes, has_readers } = waiting;
+        let Waiting { partition, fetch, max_bytes, has_readers, .. } = waiting;
         let key = key_of(&partition);
         let mut state = self.state.lock();
         // The follower may have named it again meanwhile.
@@ -178,13 +256,9 @@ impl FollowerSession {
     /// Partitions whose high watermark has moved and that have nothing else. The follower still waits for them.
     pub fn committed(&self) -> Vec<Waiting> {
         let mut state = self.state.lock();
+        state.is_resting = false;
         let keys = std::mem::take(&mut state.committed);
-        let waiting = |key| {
-            let (partition, fetch, max_bytes) = state.waiting.get(key)?;
-            let has_readers = state.has_readers.contains(key);
-            Some(Waiting { partition: partition.upgrade()?, fetch: *fetch, max_bytes: *max_bytes, has_readers })
-        };
-        keys.iter().filter_map(waiting).collect()
+        keys.iter().filter_map(|key| state.get(key)).collect()
     }
 
     /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.
@@ -192,6 +266,7 @@ impl FollowerSession {
         let (mut state, key) = (self.state.lock(), key_of(&answered.partition));
         if state.waiting.get(&key).is_some_and(|(_, fetch, _)| *fetch == answered.fetch) {
             state.take(&key);
+            state.streams.remove(&key);
         }
     }
 

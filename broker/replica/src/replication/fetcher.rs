@@ -2,6 +2,7 @@
 //!
 //! The fetcher has one connection and one fetch session. A request names only the partitions whose position has changed.
 //! If a position changes while a request waits at the leader, a second request is sent, and the leader answers the first.
+//! On a long link the leader sends ahead, into the further requests that `window` allows.
 //! Source: `AbstractFetcherThread`, `ReplicaFetcherThread`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,21 +13,22 @@ use std::time::Duration;
 
 use milena_net::PeerStream;
 use milena_partition::FetchPosition;
-use milena_protocol::fetch_request::{Lane, Replica};
+use milena_protocol::fetch_request::{Lane, Replica, Stream};
 use milena_storage::planted::{self, Bug};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{self, Answer, Asked, Limits, Row, Session};
-use super::questions::Questions;
+use super::questions::{MayStream, Questions};
 use super::throttled::Throttled;
+use super::window::Window;
 use crate::brokers::Brokers;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::node::ReplicaNode;
 use crate::replica::followed::{Followed, Key, key_of};
 use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
 
-/// Maximum requests in flight: one waits at the leader, and one reports changes meanwhile.
-const UNDER_WAY_MAX: usize = 2;
+/// A leader without any news answers so many times within `replica.socket.timeout.ms`, to show that it lives.
+const IDLE_ANSWERS: i32 = 6;
 /// The first pause after a refusal. It is short, because usually one of the brokers is about to get newer metadata.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
@@ -50,8 +52,9 @@ struct Connection {
     stream: PeerStream,
     session: Session,
     limits: Limits,
-    /// Requests without an answer.
-    under_way: usize,
+    window: Window,
+    /// Whether the last answer was empty.
+    is_idle: bool,
     /// Partitions that the leader has not answered yet.
     asked: Questions,
     /// How long the leader may be silent while a request is in flight.
@@ -150,13 +153,13 @@ impl Fetcher {
         let (mut refused, mut throttled) = (Refused::default(), Throttled::default());
         let quota = &self.node.replication_quotas.follower;
         let mut limits = quota.changes();
-        // The partitions of the last answer. After it there is always room for a request.
+        // The partitions of the last answers.
         let mut again = Vec::new();
         loop {
             if connection.stream.is_expiring() {
                 return Ok(());
             }
-            if connection.under_way < UNDER_WAY_MAX {
+            if connection.window.has_room() {
                 for key in self.followed.take_forgotten() {
                     connection.asked.remove(&key);
                     refused.served(&key);
@@ -164,13 +167,13 @@ impl Fetcher {
                     // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.ask([key]);
                 }
-                self.ask_for_due(&mut connection, &mut throttled, std::mem::take(&mut again)).await?;
+                self.ask_for_due(&mut connection, &mut throttled, &refused, std::mem::take(&mut again)).await?;
             }
-            let may_ask = connection.under_way < UNDER_WAY_MAX;
+            let may_ask = connection.window.has_room();
             tokio::select! {
                 biased;
-                rows = connection.answer(), if connection.under_way > 0 => {
-                    if !self.take_rows(rows?, &mut connection.asked, &mut refused, &mut again).await {
+                rows = connection.answer(), if connection.window.under_way() > 0 => {
+                    if !self.take_rows(rows?, &mut connection, &mut refused, &mut again).await {
                         return Ok(());
                     }
                     throttled.on_answer();
@@ -178,11 +181,11 @@ impl Fetcher {
                 () = self.followed.due(), if may_ask => {}
                 () = limits.next() => self.followed.ask(throttled.take_all()),
                 () = quota.relief(&*self.node.clock), if may_ask && throttled.is_ready() => {
-                    let Limits { response_bytes, partition_bytes, .. } = connection.limits;
+                    let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
                     // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
                     let sharing = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
                     let count = (response_bytes / partition_bytes.max(1) / i32::from(sharing)).max(1) as usize;
-                    self.followed.ask(throttled.next_turn(count.min(PARTITIONS_MAX)));
+                    self.followed.ask(throttled.next_turn(count.min(connection.window.share(PARTITIONS_MAX))));
                 }
                 () = refused.over() => self.followed.ask(refused.take(Instant::now())),
             }
@@ -194,11 +197,12 @@ impl Fetcher {
     async fn take_rows(
         &self,
         rows: Vec<Row>,
-        asked: &mut Questions,
+        Connection { asked, window, is_idle, .. }: &mut Connection,
         refused: &mut Refused,
         again: &mut Vec<Arc<Partition>>,
     ) -> bool {
-        let mut may_go_on = true;
+        let (received, mut bytes, mut continues_stream, mut may_go_on) = (Instant::now(), 0, false, true);
+        *is_idle = rows.is_empty();
         for row in rows {
             let Some((partition, read_for)) = asked.answered(&row) else { continue };
             let Some(partition) = partition.upgrade() else { continue };
@@ -215,10 +219,14 @@ impl Fetcher {
             if is_served {
                 refused.served(&row.key);
                 again.push(partition);
+                bytes += row.record_bytes();
+                continues_stream |= row.next.is_some();
             } else {
+                asked.give_up_stream(&row.key);
                 refused.add(row.key, self.backoff(), Instant::now());
             }
         }
+        window.on_answer(bytes, continues_stream, received);
         may_go_on
     }
 
@@ -227,39 +235,44 @@ impl Fetcher {
         &self,
         connection: &mut Connection,
         throttled: &mut Throttled,
+        refused: &Refused,
         again: Vec<Arc<Partition>>,
     ) -> io::Result<()> {
         let reports_compaction = self.node.image().features.replicas_report_compaction();
         let (mut questions, mut has_throttled) = (Vec::new(), false);
-        for partition in self.followed.take_due(again, PARTITIONS_MAX) {
+        for partition in self.followed.take_due(again, connection.window.share(PARTITIONS_MAX)) {
             let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
             if !reports_compaction {
                 fetch.cleaned = 0;
             }
             let (high_watermark, has_readers) = (partition.high_watermark(), partition.has_readers());
-            let question = Asked { key: key_of(&partition), fetch, high_watermark, has_readers };
+            let question = Asked { key: key_of(&partition), fetch, high_watermark, has_readers, stream: Stream::None };
             if leader != self.leader || connection.asked.has(&question) {
                 continue;
             }
 
-            if !self.is_throttled(&partition) {
+            let may_stream = if !self.is_throttled(&partition) {
                 throttled.remove(&question.key);
+                let is_wanted = connection.window.wants_streams() && refused.count(&question.key) == 0;
+                if is_wanted { MayStream::Open } else { MayStream::GoOn }
             } else if throttled.admits(question.key) {
                 has_throttled = true;
+                MayStream::No
             } else {
+                connection.asked.give_up_stream(&question.key);
                 continue;
-            }
-            connection.asked.add(question, partition.weak());
-            questions.push(question);
+            };
+            questions.push(connection.asked.add(question, partition.weak(), may_stream));
         }
 
-        // The next throttled partitions wait for this answer, so the leader must send it at once.
-        let wait_ms = if has_throttled { 0 } else { connection.limits.wait_ms };
-        connection.ask(&questions, wait_ms).await?;
         if has_throttled {
-            throttled.on_request(connection.under_way);
+            // The next throttled partitions wait for this answer, so the leader must send it at once.
+            connection.send(&questions, Limits { wait_ms: 0, idle_wait_ms: 0, ..connection.next_limits() }).await?;
+            throttled.on_request(connection.window.under_way());
+        } else if !questions.is_empty() {
+            connection.send(&questions, connection.next_limits()).await?;
         }
-        Ok(())
+        connection.keep_waiting().await
     }
 
     /// Whether the follower throttle applies. A replica that is in sync or has no lag is exempt: producers may wait for it.
@@ -281,17 +294,18 @@ impl Fetcher {
             serves_consumers: true,
             keeps_waiting: true,
             lane: self.lane,
+            idle_wait_ms: 0,
         };
+        // For 0, a leader of an earlier release sends not even the first batch.
+        let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
+        let partition_bytes = settings.replica_fetch_max_bytes;
+        let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_ANSWERS;
         let mut connection = Connection {
             stream,
             session: Session::new(replica, NO_SESSION, INITIAL_EPOCH)?,
-            limits: Limits {
-                wait_ms,
-                // For 0, a leader of an earlier release sends not even the first batch.
-                response_bytes: settings.replica_fetch_response_max_bytes.max(1),
-                partition_bytes: settings.replica_fetch_max_bytes,
-            },
-            under_way: 0,
+            limits: Limits { wait_ms, idle_wait_ms, response_bytes, partition_bytes },
+            window: Window::new(response_bytes as usize, partition_bytes.max(0) as usize),
+            is_idle: false,
             asked: Questions::default(),
             answer_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
         };
@@ -347,8 +361,9 @@ impl Fetcher {
 impl Connection {
     /// Opens the fetch session. The leader answers this empty request at once with the session's id.
     async fn open(&mut self) -> io::Result<()> {
-        self.send(&[], self.limits.wait_ms).await?;
+        self.send(&[], self.next_limits()).await?;
         let (id, _) = self.receive().await?;
+        self.window.on_answer(0, false, Instant::now());
         if id == NO_SESSION {
             return Err(io::Error::other("the leader does not know this broker yet"));
         }
@@ -356,19 +371,23 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends the questions. Without any, sends an empty request if no other waits for the unanswered partitions.
-    async fn ask(&mut self, questions: &[Asked], wait_ms: i32) -> io::Result<()> {
-        let waits_on = self.under_way == 0 && !self.asked.is_empty();
-        if questions.is_empty() && !waits_on {
-            return Ok(());
-        }
-        self.send(questions, wait_ms).await
+    fn next_limits(&self) -> Limits {
+        let idle_wait_ms = if self.is_idle { self.limits.idle_wait_ms } else { 0 };
+        Limits { idle_wait_ms, response_bytes: self.window.answer_bytes() as i32, ..self.limits }
     }
 
-    async fn send(&mut self, asked: &[Asked], wait_ms: i32) -> io::Result<()> {
-        let request = messages::request(&self.session, Limits { wait_ms, ..self.limits }, asked);
+    /// Sends empty requests, until enough of them wait for the unanswered partitions.
+    async fn keep_waiting(&mut self) -> io::Result<()> {
+        while !self.asked.is_empty() && (self.window.under_way() == 0 || self.window.lacks_request()) {
+            self.send(&[], self.next_limits()).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, asked: &[Asked], limits: Limits) -> io::Result<()> {
+        let request = messages::request(&self.session, limits, asked);
         self.session.epoch = next_epoch(self.session.epoch);
-        self.under_way += 1;
+        self.window.on_request(Instant::now());
         timeout(self.answer_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
     }
 
@@ -380,7 +399,6 @@ impl Connection {
     async fn receive(&mut self) -> io::Result<(i32, Vec<Row>)> {
         let received = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, self.answer_timeout).await;
         let frame = received?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        self.under_way -= 1;
         messages::answer(&frame)
     }
 }

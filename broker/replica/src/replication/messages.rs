@@ -3,7 +3,8 @@
 //! Between our brokers an answer says a little more than Kafka's: every row names the position that it was read for, and where a gap
 //! before its records ends. A row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high
 //! watermark). A request says which partitions have readers at the follower, and proves that it comes from that broker. Both say
-//! how far replicas have compacted. A row with only offsets says that the follower need not name its partition again.
+//! how far replicas have compacted. A row with only offsets says that the follower need not name its partition again. A row of a stream
+//! names the position of the next one.
 
 use std::io;
 use std::sync::Arc;
@@ -12,8 +13,8 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use milena_partition::{FetchAnswer, FetchPosition, FollowerFetch};
-use milena_protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, Replica};
-use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, GAP_END, KEEPS_WAITING, READ_FOR};
+use milena_protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, Replica, Stream};
+use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, GAP_END, KEEPS_WAITING, NEXT_ROW, NextRow, READ_FOR};
 use milena_protocol::wire::{Encoding, Reader, WireError};
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
@@ -32,6 +33,8 @@ const PARTITION_BYTES: usize = 80;
 pub(super) struct Limits {
     /// `replica.fetch.wait.max.ms`
     pub(super) wait_ms: i32,
+    /// How long a leader without any news may wait; 0 for `wait_ms`.
+    pub(super) idle_wait_ms: i32,
     /// `replica.fetch.response.max.bytes`
     pub(super) response_bytes: i32,
     /// `replica.fetch.max.bytes`
@@ -64,11 +67,12 @@ pub(super) struct Asked {
     pub(super) high_watermark: Offset,
     /// Whether consumers read from the follower.
     pub(super) has_readers: bool,
+    pub(super) stream: Stream,
 }
 
 /// The frame of a fetch. It is shortest if the partitions of a topic stand side by side.
 pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec<u8> {
-    let partition = |&Asked { key, fetch, high_watermark, has_readers }: &Asked| FetchPartition {
+    let partition = |&Asked { key, fetch, high_watermark, has_readers, stream }: &Asked| FetchPartition {
         index: key.1,
         current_leader_epoch: fetch.leader_epoch,
         fetch_offset: fetch.fetch_offset,
@@ -78,6 +82,7 @@ pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec
         high_watermark,
         cleaned: fetch.cleaned,
         has_readers,
+        stream,
     };
     let topic = |of_topic: &[Asked]| FetchTopic {
         name: Arc::default(),
@@ -85,7 +90,7 @@ pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec
         partitions: of_topic.iter().map(partition).collect(),
     };
     let request = FetchRequest {
-        replica: session.replica,
+        replica: Replica { idle_wait_ms: limits.idle_wait_ms, ..session.replica },
         max_wait_ms: limits.wait_ms,
         min_bytes: 1,
         max_bytes: limits.response_bytes,
@@ -113,7 +118,15 @@ pub(super) struct Row {
     pub(super) read_for: Option<FetchPosition>,
     /// Whether the leader still holds the question.
     pub(super) keeps_waiting: bool,
+    /// The row that the leader sends next without being asked.
+    pub(super) next: Option<NextRow>,
     pub(super) answer: Answer,
+}
+
+impl Row {
+    pub(super) fn record_bytes(&self) -> usize {
+        if let Answer::Records { records, .. } = &self.answer { records.len() } else { 0 }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -162,7 +175,7 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
     let records = frame.slice_ref(body.take(record_bytes as usize)?);
 
     let (mut diverging, mut leader_epoch, mut cleaned_everywhere, mut keeps_waiting) = (None, -1, 0, false);
-    let (mut position, mut gap_end) = (None, 0);
+    let (mut position, mut gap_end, mut next) = (None, 0, None);
     body.tagged_fields(|tag, field| {
         match tag {
             0 => diverging = Some(EpochEndOffset { leader_epoch: field.int32()?, end_offset: field.int64()? }),
@@ -171,6 +184,10 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
             KEEPS_WAITING => keeps_waiting = true,
             READ_FOR if !planted::is(Bug::RowAnswersNewestFetch) => position = Some((field.int32()?, field.int64()?)),
             GAP_END => gap_end = field.int64()?,
+            NEXT_ROW => {
+                let (stream, last_fetched_epoch, fetch_offset) = (field.int32()?, field.int32()?, field.int64()?);
+                next = Some(NextRow { stream, last_fetched_epoch, fetch_offset });
+            }
             _ => {}
         }
         Ok(())
@@ -191,7 +208,7 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
         (None, Some(end)) => Answer::Other(FetchAnswer::Diverging(end)),
         (None, None) => Answer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere },
     };
-    Ok(Row { key: (topic, index), leader_epoch, read_for, keeps_waiting, answer })
+    Ok(Row { key: (topic, index), leader_epoch, read_for, keeps_waiting, next, answer })
 }
 
 #[cfg(test)]
@@ -218,19 +235,21 @@ mod tests {
     #[test]
     fn an_answer_is_read_whole_or_not_at_all() {
         let records = Bytes::from_static(b"batches");
+        let next = Some(NextRow { stream: 3, last_fetched_epoch: 2, fetch_offset: 12 });
         let frame = frame(PartitionResponse {
             current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: 2 }),
             cleaned_everywhere: 6,
             keeps_waiting: true,
             read_for: Some(Diverging { epoch: 1, end_offset: 5 }),
             gap_end: 8,
+            next_row: next,
             records: vec![Chunk::Bytes(records.clone())],
             ..row(0)
         });
         let expected =
             Answer::Records { records, high_watermark: 9, log_start_offset: 4, gap_end: 8, cleaned_everywhere: 6 };
         let read_for = Some(FetchPosition { leader_epoch: 2, fetch_offset: 5, last_fetched_epoch: 1 });
-        let expected = Row { key: (7, 3), leader_epoch: 2, read_for, keeps_waiting: true, answer: expected };
+        let expected = Row { key: (7, 3), leader_epoch: 2, read_for, keeps_waiting: true, next, answer: expected };
         assert_eq!(answer(&frame).unwrap(), (5, vec![expected]));
         assert!((0..frame.len() - 1).all(|end| answer(&frame.slice(..end)).is_err()));
     }

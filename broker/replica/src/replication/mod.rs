@@ -14,6 +14,7 @@ mod lanes;
 mod messages;
 mod questions;
 mod throttled;
+mod window;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,38 +2,76 @@
 //!
 //! A follower repeats a fetch to report something new, so the leader may answer one position twice. The second row can arrive
 //! after the follower has asked for its next position, and must not count as that answer.
+//!
+//! A fetch that opens a stream stays open after each row that names a next one, and moves to that row's position.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Weak;
 
 use milena_partition::FetchPosition;
+use milena_protocol::fetch_request::Stream;
+use milena_protocol::fetch_response::NextRow;
 
 use super::messages::{Asked, Row};
 use crate::replica::followed::Key;
 use crate::replica::partition::Partition;
 
-/// The newest unanswered fetch of each partition. A partition is weak, because it may be deleted before the answer arrives.
+/// The newest unanswered fetch of each partition.
 #[derive(Default)]
-pub(super) struct Questions(BTreeMap<Key, (Asked, Weak<Partition>)>);
+pub(super) struct Questions {
+    open: BTreeMap<Key, Open>,
+    last_stream: i32,
+}
+
+struct Open {
+    asked: Asked,
+    /// It is weak, because it may be deleted before the answer arrives.
+    partition: Weak<Partition>,
+    /// The position of the row that the leader sends ahead.
+    ahead: Option<FetchPosition>,
+}
 
 impl Questions {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.open.is_empty()
     }
 
     /// Whether the same fetch is already in flight.
     pub(super) fn has(&self, question: &Asked) -> bool {
-        let asked = self.0.get(&question.key);
-        asked.is_some_and(|(asked, _)| asked.fetch == question.fetch && asked.has_readers >= question.has_readers)
+        self.open.get(&question.key).is_some_and(|Open { asked, ahead, .. }| {
+            let is_awaited = ahead.is_none_or(|ahead| ahead == question.fetch.position());
+            asked.fetch == question.fetch && asked.has_readers >= question.has_readers && is_awaited
+        })
     }
 
-    pub(super) fn add(&mut self, question: Asked, partition: Weak<Partition>) {
-        self.0.insert(question.key, (question, partition));
+    /// Notes a fetch, and returns it as it is sent. With `may_stream` it reports on the stream that continues the log, or opens one.
+    pub(super) fn add(&mut self, question: Asked, partition: Weak<Partition>, may_stream: MayStream) -> Asked {
+        let position = question.fetch.position();
+        let open = self.open.get(&question.key).filter(|open| open.ahead == Some(position));
+        let running = open.filter(|open| open.asked.has_readers >= question.has_readers);
+        let stream = match (may_stream, running.and_then(|open| open.asked.stream.id())) {
+            (MayStream::GoOn | MayStream::Open, Some(id)) => Stream::Reports(id),
+            (MayStream::Open, None) => {
+                self.last_stream = self.last_stream.wrapping_add(1);
+                Stream::Opens(self.last_stream)
+            }
+            _ => Stream::None,
+        };
+        let (asked, ahead) = (Asked { stream, ..question }, matches!(stream, Stream::Reports(_)).then_some(position));
+        self.open.insert(question.key, Open { asked, partition, ahead });
+        asked
     }
 
     pub(super) fn remove(&mut self, key: &Key) {
-        self.0.remove(key);
+        self.open.remove(key);
+    }
+
+    /// Drops the further rows of the partition's stream, if it has one.
+    pub(super) fn give_up_stream(&mut self, key: &Key) {
+        if self.open.get(key).is_some_and(|open| open.ahead.is_some()) {
+            self.open.remove(key);
+        }
     }
 
     /// The partition of a row, and the position that the row was read for. `None` if it answers an earlier fetch: the answer to the
@@ -42,15 +80,29 @@ impl Questions {
     /// A leader of an earlier release names only the leader epoch, so its row counts for the newest fetch. That is safe while the
     /// log only grows: an earlier row then overlaps the log, or continues it. After a cut, the fetcher must leave the connection.
     pub(super) fn answered(&mut self, row: &Row) -> Option<(Weak<Partition>, FetchPosition)> {
-        let Entry::Occupied(entry) = self.0.entry(row.key) else { return None };
-        let asked = entry.get().0.fetch.position();
-        let read_for = row.read_for.unwrap_or(FetchPosition { leader_epoch: row.leader_epoch, ..asked });
-        if read_for != asked {
+        let Entry::Occupied(mut entry) = self.open.entry(row.key) else { return None };
+        let open = entry.get_mut();
+        let awaited = open.ahead.unwrap_or(open.asked.fetch.position());
+        let read_for = row.read_for.unwrap_or(FetchPosition { leader_epoch: row.leader_epoch, ..awaited });
+        // The leader has replaced an earlier stream, so the row that this one names may never come.
+        if read_for != awaited || row.next.is_some_and(|next| Some(next.stream) != open.asked.stream.id()) {
             return None;
         }
-        let partition = if row.keeps_waiting { Weak::clone(&entry.get().1) } else { entry.remove().1 };
-        Some((partition, read_for))
+        if let Some(NextRow { last_fetched_epoch, fetch_offset, .. }) = row.next {
+            open.ahead = Some(FetchPosition { fetch_offset, last_fetched_epoch, ..awaited });
+        }
+        let stays = row.keeps_waiting || row.next.is_some();
+        Some((if stays { Weak::clone(&open.partition) } else { entry.remove().partition }, read_for))
     }
+}
+
+/// Whether a partition may have a stream.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum MayStream {
+    No,
+    /// Only one that is open.
+    GoOn,
+    Open,
 }
 
 #[cfg(test)]
@@ -64,24 +116,35 @@ mod tests {
     const KEY: Key = (7, 3);
     const NEWEST: FetchPosition = FetchPosition { leader_epoch: 2, fetch_offset: 30, last_fetched_epoch: 1 };
 
-    fn asked() -> Questions {
+    fn at(fetch_offset: i64) -> Asked {
         let fetch = FollowerFetch {
             replica_id: 1,
             broker_epoch: 1,
             leader_epoch: 2,
-            fetch_offset: 30,
+            fetch_offset,
             last_fetched_epoch: 1,
             log_start_offset: 0,
             cleaned: 0,
         };
+        Asked { key: KEY, fetch, high_watermark: 0, has_readers: false, stream: Stream::None }
+    }
+
+    fn asked() -> Questions {
         let mut questions = Questions::default();
-        questions.add(Asked { key: KEY, fetch, high_watermark: 0, has_readers: false }, Weak::new());
+        questions.add(at(30), Weak::new(), MayStream::No);
         questions
     }
 
     fn row(read_for: FetchPosition) -> Row {
         let answer = Answer::Refused(ResponseError::NotLeaderOrFollower);
-        Row { key: KEY, leader_epoch: read_for.leader_epoch, read_for: Some(read_for), keeps_waiting: false, answer }
+        Row {
+            key: KEY,
+            leader_epoch: read_for.leader_epoch,
+            read_for: Some(read_for),
+            keeps_waiting: false,
+            next: None,
+            answer,
+        }
     }
 
     fn answered(questions: &mut Questions, row: &Row) -> Option<FetchPosition> {
@@ -102,6 +165,51 @@ mod tests {
         assert_eq!(answered(&mut questions, &Row { keeps_waiting: true, ..row(NEWEST) }), Some(NEWEST));
         assert_eq!(answered(&mut questions, &row(NEWEST)), Some(NEWEST));
         assert_eq!(answered(&mut questions, &row(NEWEST)), None);
+    }
+
+    /// Whether the row of this stream from one offset to the next is taken.
+    fn takes(questions: &mut Questions, stream: i32, from: i64, fetch_offset: i64) -> bool {
+        let next = Some(NextRow { stream, last_fetched_epoch: 1, fetch_offset });
+        answered(questions, &Row { next, ..row(at(from).fetch.position()) }).is_some()
+    }
+
+    fn ask(questions: &mut Questions, question: Asked, may_stream: MayStream) -> Stream {
+        questions.add(question, Weak::new(), may_stream).stream
+    }
+
+    #[test]
+    fn a_stream_goes_on_from_row_to_row_until_one_names_no_next() {
+        let questions = &mut Questions::default();
+        assert_eq!(ask(questions, at(30), MayStream::GoOn), Stream::None);
+        assert_eq!(ask(questions, at(30), MayStream::Open), Stream::Opens(1));
+        assert!(takes(questions, 1, 30, 40) && !takes(questions, 1, 30, 40) && takes(questions, 1, 40, 50));
+        assert_eq!(ask(questions, at(50), MayStream::GoOn), Stream::Reports(1));
+        assert!(questions.has(&at(50)));
+        assert!(answered(questions, &row(at(50).fetch.position())).is_some() && questions.is_empty());
+    }
+
+    #[test]
+    fn a_log_that_does_not_end_where_the_stream_goes_on_is_asked_for_again() {
+        let questions = &mut Questions::default();
+        ask(questions, at(30), MayStream::Open);
+        assert!(takes(questions, 1, 30, 40) && !questions.has(&at(30)));
+        assert_eq!(ask(questions, at(30), MayStream::Open), Stream::Opens(2));
+        assert!(!takes(questions, 1, 40, 50) && takes(questions, 2, 30, 45));
+    }
+
+    /// The leader has dropped the first stream, so the follower would wait for its next row for ever.
+    #[test]
+    fn a_row_of_a_replaced_stream_is_dropped_although_its_position_fits() {
+        let with_readers = Asked { has_readers: true, ..at(40) };
+        for (question, may_stream, expected) in
+            [(with_readers, MayStream::Open, Stream::Opens(2)), (at(40), MayStream::No, Stream::None)]
+        {
+            let questions = &mut Questions::default();
+            ask(questions, at(30), MayStream::Open);
+            assert!(takes(questions, 1, 30, 40));
+            assert_eq!(ask(questions, question, may_stream), expected);
+            assert!(!takes(questions, 1, 40, 50));
+        }
     }
 
     #[test]

@@ -21,6 +21,7 @@ use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_partition::ClientMetadata;
 use milena_protocol::fetch_request::{FetchRequest, FetchTopic};
 use milena_protocol::fetch_response::{FetchResponse, PartitionResponse, TopicResponse};
+use milena_replica::fetch::ColdReads;
 use milena_replica::fetch::convert::ANSWER_BYTES_MAX;
 use milena_replica::fetch::read::{self, Failure, Read, Readable, Source, Wait};
 use milena_replica::fetch::session::{FINAL_EPOCH, Kind, NO_SESSION, SessionRequest};
@@ -151,10 +152,11 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
             wait: Wait::from_now(request.max_wait_ms),
             host: context.node.replicas.host(),
         };
-        match magic {
-            Some(magic) => Box::pin(converted::read(context, &read, &mut slots, request.max_bytes, magic)).await,
-            None => (read.records(&mut slots).await, None),
+        if let Some(magic) = magic {
+            return Box::pin(converted::read(context, &read, &mut slots, request.max_bytes, magic)).await;
         }
+        let is_unverified = context.node.settings().unverified_device_reads_enable;
+        (read.records(&mut slots, if is_unverified { ColdReads::Unverified } else { ColdReads::Verified }).await, None)
     };
     let found = {
         let reading = pin!(reading);

@@ -63,12 +63,13 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     let tiering = if world.has(Kind::Tiering) { tiering::PROPERTIES } else { "" };
     let scrubs = if world.has(Kind::Scrubs) { "log.scrub.interval.ms=15000\n" } else { "" };
     let rolling = if world.has(Kind::RemovedFiles) || world.has(Kind::Damage) { "log.roll.ms=3000\n" } else { "" };
+    let fetches = if world.has(Kind::SmallFetches) { "replica.fetch.max.bytes=600\n" } else { "" };
     let large = large::properties(world);
     let log_dirs = log_dirs(world).join(",");
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{retention}{share}{tiering}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{retention}{share}{tiering}{fetches}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),

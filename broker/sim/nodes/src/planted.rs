@@ -20,7 +20,7 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 27] = [
+const BUGS: [Planted; 28] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 22, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 18, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 72, words: "is refused" },
@@ -72,6 +72,12 @@ const BUGS: [Planted; 27] = [
     Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 37, words: "keeps tiered" },
     Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
     Planted { bug: "RowAnswersNewestFetch", kinds: &[], seed: 22, words: "read for another position" },
+    Planted {
+        bug: "CountSentRecords",
+        kinds: &[Kind::SmallFetches, Kind::SlowNetwork, Kind::Cut, Kind::Kill],
+        seed: 0,
+        words: "",
+    },
     Planted {
         bug: "ActBeforeRegistration",
         kinds: &[Kind::UnevenNetwork, Kind::Stop],

@@ -83,6 +83,8 @@ pub(crate) enum Kind {
     ShareGroups,
     /// Topics are tiered, and their store fails, stalls and completes requests late.
     Tiering,
+    /// A follower's fetch takes few batches, so leaders send ahead after each pause.
+    SmallFetches,
     /// Links have little bandwidth, and connections have small buffers.
     NarrowLinks,
     /// A process is paused, while its clocks and its sockets go on.
@@ -272,6 +274,7 @@ impl World {
             // These take no random number, so the rest of a world is the same with and without them.
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
+            Kind::SmallFetches => seed % 7 >= 4,
             Kind::Scrubs => !choice.mirror && seed.is_multiple_of(3),
             Kind::Damage => !choice.mirror && seed % 6 == 3,
             Kind::Standby => choice.mirror && seed % 3 == 2,

@@ -18,6 +18,9 @@ use crate::messages::{Address, Bytes, Message, Payload, ProduceError, ReadAnswer
 use crate::planted::Planted;
 use crate::world::{Event, World};
 
+/// How often a leader sends the next row without a fetch.
+const SEND_AHEAD: f64 = 0.3;
+
 /// No answer to a follower, and so no append, is larger.
 const BATCH_BYTES_MAX: u64 = 2_000;
 
@@ -223,15 +226,7 @@ impl Process {
         let log_start_offset = self.log.log_start_offset();
         let (answer, records) = match checked {
             Ok(ReadPosition::Agrees) => {
-                let Published { high_watermark, cleaned_everywhere, .. } = self.core.published();
-                let (records, gap_end) = self.read(fetch.fetch_offset, self.log.log_end_offset(), world);
-                let answer = FetchAnswer::Records {
-                    batches: None,
-                    high_watermark,
-                    log_start_offset,
-                    gap_end,
-                    cleaned_everywhere,
-                };
+                let (answer, records) = self.row_at(fetch.fetch_offset, world);
                 (Ok(answer), records)
             }
             Ok(ReadPosition::Diverges(end)) => {
@@ -244,8 +239,24 @@ impl Process {
             }
             Err(refusal) => (Err(refusal), Payload::Nothing),
         };
+        let mut last = records.last_batch();
         let answer = Message::FetchAnswer { fetch: *fetch, answer, records };
         world.send(Address::Broker(self.id), from, connection, answer);
+
+        while let Some(header) = last.filter(|_| world.random.random_bool(SEND_AHEAD)) {
+            let fetch = fetch.after(&header);
+            let (answer, records) = self.row_at(fetch.fetch_offset, world);
+            last = records.last_batch();
+            world.send(Address::Broker(self.id), from, connection, Message::RowAhead { fetch, answer, records });
+        }
+    }
+
+    /// What a follower gets whose log agrees with this one up to `offset`.
+    fn row_at(&self, offset: Offset, world: &mut World) -> (FetchAnswer, Payload) {
+        let Published { high_watermark, cleaned_everywhere, .. } = self.core.published();
+        let (records, gap_end) = self.read(offset, self.log.log_end_offset(), world);
+        let log_start_offset = self.log.log_start_offset();
+        (FetchAnswer::Records { batches: None, high_watermark, log_start_offset, gap_end, cleaned_everywhere }, records)
     }
 
     /// The batches from `offset` on, and the offset of the first one.

@@ -255,6 +255,9 @@ impl Broker {
                 let Ok(answer) = answer else { return };
                 process.on_fetch_answer(&fetch, answer, records, contents, world);
             }
+            Message::RowAhead { fetch, answer, records } if connection == process.fetch_connection => {
+                process.on_fetch_answer(&fetch, answer, records, contents, world);
+            }
             Message::Produce { batch, acks, records } => {
                 process.on_produce(from, connection, batch, acks, &records.0, contents, world);
             }
@@ -268,6 +271,7 @@ impl Broker {
             | Message::ReportLog { .. }
             | Message::ChangeTier(_)
             | Message::FetchAnswer { .. }
+            | Message::RowAhead { .. }
             | Message::ProduceAnswer { .. }
             | Message::ReadAnswer { .. } => {}
         }

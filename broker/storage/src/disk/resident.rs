@@ -14,9 +14,11 @@
 //! Only `mincore` tells where bytes come from: `preadv2` starts to read ahead, and succeeds if a fast device answers at once.
 
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::sync::LazyLock;
 
 use memmap2::MmapOptions;
+use rustix::fs::{Mode, OFlags, open, sendfile};
 use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
 
 /// The `f_type` of file systems (`linux/magic.h`).
@@ -66,6 +68,20 @@ pub fn read_resident(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u6
         Err(error) if is_refusal(error) && is_in_memory() => pread(descriptor, buffer, position).unwrap_or(0),
         answer => answer.unwrap_or(0),
     }
+}
+
+/// Brings these bytes into the page cache without copying them, and waits for the device. Returns false if it could not.
+pub fn make_resident(descriptor: BorrowedFd<'_>, mut position: u64, len: usize) -> bool {
+    static SINK: LazyLock<Option<OwnedFd>> =
+        LazyLock::new(|| open("/dev/null", OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty()).ok());
+    let (Some(sink), end) = (&*SINK, position + len as u64) else { return false };
+    while position < end {
+        let left = (end - position) as usize;
+        if !sendfile(sink, descriptor, Some(&mut position), left).is_ok_and(|sent| sent > 0) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Whether the call or its flag is not available. A seccomp filter answers EPERM.

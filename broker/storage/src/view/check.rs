@@ -13,6 +13,7 @@ use milena_protocol::types::{Offset, Timestamp};
 
 use crate::error::ReadError;
 use crate::log_file::LogFile;
+use crate::scan::HeaderScan;
 use crate::segment::{LOG, Segment};
 
 /// Checks the offsets of the batches in one range of a segment.
@@ -74,7 +75,16 @@ impl RangeCheck {
         FileRange { source: self.file.plain(), position: self.from, len }
     }
 
-    /// The same for a caller that verifies them. The kernel may read ahead, so the rest of the segment is no longer verified.
+    /// The last whole batch among the first `len` bytes, and the bytes up to its end. Call it only when they are warm.
+    pub fn last_whole_batch(&self, len: usize) -> Option<(BatchHeader, usize)> {
+        let file = self.file.plain();
+        let mut scan = HeaderScan::new(&*file, self.from, self.from + len as u64);
+        let (position, header) = std::iter::from_fn(|| scan.next().ok()?).last()?;
+        Some((header, (position - self.from) as usize + header.size_in_bytes()))
+    }
+
+    /// As [`RangeCheck::warm_range`], for a caller that reads them from the device. The kernel may read ahead,
+    /// so the rest of the segment is no longer verified.
     pub fn cold_range(&self, len: usize) -> FileRange {
         self.segment.forget_verified(self.from);
         self.warm_range(len)

@@ -19,6 +19,7 @@ fn asked(index: i32, fetch_offset: Offset) -> FetchPartition {
         high_watermark: Offset::MAX,
         cleaned: 0,
         has_readers: false,
+        stream: milena_protocol::fetch_request::Stream::None,
     }
 }
 

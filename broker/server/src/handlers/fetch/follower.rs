@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use milena_metadata::image::FETCH_PROOF;
 use milena_partition::{FollowerFetch, ReadPosition, Refusal};
-use milena_protocol::fetch_request::{FetchPartition, FetchRequest};
+use milena_protocol::fetch_request::{FetchPartition, FetchRequest, Stream};
 use milena_protocol::fetch_response::{
-    EpochEndOffset, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
+    EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NextRow, PartitionResponse, TopicResponse,
 };
-use milena_replica::fetch::read::checked;
+use milena_replica::fetch::read::{checked, checked_whole};
 use milena_replica::fetch::session::INITIAL_EPOCH;
 use milena_replica::metrics::traffic::Counted;
 use milena_replica::replica::partition::{Partition, PartitionError};
 use milena_replica::replica::waiting_followers::{FollowerSession, Waiting};
+use milena_storage::planted::{self, Bug};
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -48,6 +49,28 @@ pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool
 struct Row {
     topic_id: Uuid,
     response: PartitionResponse,
+    /// In a stream: the position after these records.
+    next: Option<FollowerFetch>,
+}
+
+/// When a request is answered at the latest.
+#[derive(Clone, Copy)]
+struct Deadlines {
+    usual: Instant,
+    /// If there is nothing at all to tell.
+    idle: Option<Instant>,
+}
+
+impl Deadlines {
+    fn of(node: &Node, request: &FetchRequest) -> Self {
+        let (now, wait_ms) = (Instant::now(), i64::from(request.max_wait_ms.max(0)));
+        // A connection whose request waits too long counts as idle, and is closed.
+        let max_idle_ms = node.config.settings.connections_max_idle_ms;
+        let most_ms = if max_idle_ms < 0 { i64::MAX } else { max_idle_ms / 2 };
+        let idle_ms = i64::from(request.replica.idle_wait_ms).min(most_ms);
+        let after = |ms: i64| now + Duration::from_millis(ms as u64);
+        Self { usual: after(wait_ms), idle: (idle_ms > wait_ms).then(|| after(idle_ms)) }
+    }
 }
 
 impl Row {
@@ -58,7 +81,7 @@ impl Row {
             read_for: Some(EpochEndOffset { epoch: fetch.last_fetched_epoch, end_offset: fetch.fetch_offset }),
             ..PartitionResponse::new(index, error_code)
         };
-        Self { topic_id, response }
+        Self { topic_id, response, next: None }
     }
 
     fn refused(partition: &Partition, fetch: &FollowerFetch, error: &PartitionError) -> Self {
@@ -99,18 +122,30 @@ pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Repl
                 log_start_offset: asked.log_start_offset,
                 cleaned: asked.cleaned,
             };
-            rows.extend(ask(node, &session, topic.id, asked, fetch).await);
+            if let Stream::Reports(stream) = asked.stream {
+                let is_accepted = accepts_report(node, topic.id, asked, &fetch).await;
+                session.on_report((topic.id.as_u128(), asked.index), stream, is_accepted);
+            } else {
+                rows.extend(ask(node, &session, topic.id, asked, fetch).await);
+            }
         }
     }
-    let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    let deadlines = Deadlines::of(node, &request);
     let (node, version, correlation_id) = (Arc::clone(node), context.version, context.correlation_id);
     // The next request is read meanwhile.
     Reply::Later(Box::pin(async move {
-        let responses = by_topic(gather(&node, &session, epoch, rows, max_bytes, deadline).await);
+        let responses = by_topic(gather(&node, &session, epoch, rows, max_bytes, deadlines).await);
         let response = FetchResponse { session_id: session.id, responses, ..FetchResponse::default() };
         let outcome = Outcome { is_replication: true, ..response.outcome() };
         Reply::Chunks(response.encode_frame(version, correlation_id), outcome)
     }))
+}
+
+/// Takes over how far the follower has written a stream. Returns whether its log agrees with this one.
+async fn accepts_report(node: &Node, topic_id: Uuid, asked: &FetchPartition, fetch: &FollowerFetch) -> bool {
+    let Ok(partition) = node.replicas.get(topic_id, asked.index) else { return false };
+    partition.count(Counted::FetchRequests, 1);
+    matches!(partition.on_follower_fetch(fetch, asked.high_watermark).await, Ok(ReadPosition::Agrees))
 }
 
 /// Takes over how far the follower's log reaches. Answers a row if there is something to say about that.
@@ -121,7 +156,7 @@ async fn ask(
     asked: &FetchPartition,
     fetch: FollowerFetch,
 ) -> Option<Row> {
-    let FetchPartition { index, max_bytes, has_readers, .. } = *asked;
+    let FetchPartition { index, max_bytes, has_readers, stream, .. } = *asked;
     let partition = match node.replicas.get(topic_id, index) {
         Ok(partition) => partition,
         Err(refusal) => return Some(Row::new(topic_id, index, &fetch, code_of_refusal(refusal).code())),
@@ -129,7 +164,8 @@ async fn ask(
     partition.count(Counted::FetchRequests, 1);
     match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
-            session.wait(Waiting { partition, fetch, max_bytes, has_readers }, asked.high_watermark);
+            session
+                .wait(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() }, asked.high_watermark);
             None
         }
         Ok(ReadPosition::Diverges(end)) => {
@@ -144,14 +180,15 @@ async fn ask(
 /// Waits until there is something to tell, and adds it.
 async fn gather(
     node: &Node,
-    session: &FollowerSession,
+    session: &Arc<FollowerSession>,
     epoch: i32,
     mut rows: Vec<Row>,
     max_bytes: i32,
-    deadline: Instant,
+    deadlines: Deadlines,
 ) -> Vec<Row> {
     // The first batch comes whatever the limit is (KIP-74).
     let mut left = max_bytes.max(1) as usize;
+    let mut streams = Vec::new();
     session.recall(Instant::now());
     loop {
         while left > 0
@@ -165,10 +202,14 @@ async fn gather(
             // Each at least one batch: a large one would never arrive behind a busy partition.
             let row = read(node, &waiting, left, true).await;
             left = left.saturating_sub(row.response.record_bytes());
+            streams.extend(waiting.stream.map(|stream| (rows.len(), stream, waiting)));
             rows.push(row);
         }
-        let is_due = !rows.is_empty() || !session.is_newest(epoch);
-        if is_due || timeout_at(deadline, session.changed()).await.is_err() {
+        if !rows.is_empty() || !session.is_newest(epoch) {
+            break;
+        }
+        let deadline = deadlines.idle.filter(|_| session.rest()).unwrap_or(deadlines.usual);
+        if timeout_at(deadline, session.changed()).await.is_err() {
             break;
         }
     }
@@ -179,6 +220,20 @@ async fn gather(
             session.end_wait(&waiting);
         }
         rows.push(row);
+    }
+    // Last of all, so that an answer has one row of each stream.
+    for (index, stream, sent) in streams {
+        let Row { response, next, .. } = &mut rows[index];
+        if let Some(next) = next.filter(|_| planted::is(Bug::CountSentRecords)) {
+            _ = sent.partition.on_follower_fetch(&next, response.high_watermark).await;
+        }
+        let goes_on = session.send_ahead(sent, *next, response.high_watermark);
+        response.next_row =
+            next.filter(|_| goes_on).map(|FollowerFetch { fetch_offset, last_fetched_epoch, .. }| NextRow {
+                stream,
+                last_fetched_epoch,
+                fetch_offset,
+            });
     }
     rows
 }
@@ -207,8 +262,13 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
         row.response.cleaned_everywhere = cleaned_everywhere;
     }
     if let Some(local) = fetched.found.take_local() {
-        match checked(partition, local).await {
-            Ok(chunk) => {
+        let checked = match waiting.stream {
+            Some(_) => checked_whole(partition, local).await,
+            None => checked(partition, local).await.map(|chunk| (chunk, None)),
+        };
+        match checked {
+            Ok((chunk, last)) => {
+                row.next = last.map(|last| fetch.after(&last));
                 let (name, now) = (&partition.topic_partition, node.clock.monotonic());
                 node.replication_quotas.leader.record(name, chunk.len(), now);
                 node.replicas.host().traffic.replication_bytes_out.add(chunk.len() as u64);
@@ -224,7 +284,7 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
 
 fn by_topic(rows: Vec<Row>) -> Vec<TopicResponse> {
     let mut topics: Vec<TopicResponse> = Vec::new();
-    for Row { topic_id, response } in rows {
+    for Row { topic_id, response, .. } in rows {
         match topics.last_mut() {
             Some(last) if last.topic_id == topic_id => last.partitions.push(response),
             _ => topics.push(TopicResponse { topic: Arc::default(), topic_id, partitions: vec![response] }),

@@ -1,0 +1,145 @@
+//! How many requests a fetcher keeps in flight. Pure.
+//!
+//! Usually one request waits at the leader, and a second one reports changes. On a long link that leaves the link empty for most of a
+//! round trip. So the fetcher opens streams when a large answer comes quickly, and adds a request for each such answer that continues
+//! a stream. A slow answer takes one away: the link or a disk is full, and more requests would only queue up before other partitions.
+//!
+//! All requests in flight share the bytes and the partitions that two of them may have.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The requests in flight without streams.
+const USUAL: usize = 2;
+/// The leader reads no further request while 64 wait for their answers.
+const REQUESTS_MAX: usize = 32;
+/// An answer is quick within so many round trips.
+const QUICK_ROUND_TRIPS: u32 = 3;
+
+/// The requests of one connection.
+#[derive(Debug)]
+pub(super) struct Window {
+    /// `replica.fetch.response.max.bytes`
+    response_bytes: usize,
+    /// `replica.fetch.max.bytes`
+    partition_bytes: usize,
+    /// When each unanswered request was sent, and its limit.
+    sent: VecDeque<(Instant, usize)>,
+    /// The shortest time that an answer has taken.
+    round_trip: Duration,
+    /// Maximum requests in flight. The last one is kept for a report.
+    size: usize,
+    /// Whether the last answer was large and quick.
+    is_short: bool,
+}
+
+impl Window {
+    pub(super) fn new(response_bytes: usize, partition_bytes: usize) -> Self {
+        let (sent, round_trip) = (VecDeque::new(), Duration::MAX);
+        Self { response_bytes, partition_bytes, sent, round_trip, size: USUAL, is_short: false }
+    }
+
+    /// The requests without an answer.
+    pub(super) fn under_way(&self) -> usize {
+        self.sent.len()
+    }
+
+    /// What the next request gets of a limit that holds for each of two requests.
+    pub(super) fn share(&self, limit: usize) -> usize {
+        (limit * USUAL / self.size).max(1)
+    }
+
+    /// The limit of the next answer.
+    pub(super) fn answer_bytes(&self) -> usize {
+        self.share(self.response_bytes)
+    }
+
+    /// Whether another request may be sent.
+    pub(super) fn has_room(&self) -> bool {
+        let bytes = || self.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() + self.answer_bytes();
+        self.sent.len() < USUAL || (self.sent.len() < self.size && bytes() <= USUAL * self.response_bytes)
+    }
+
+    /// Whether a request should be sent even without a partition, so that the leader can send ahead.
+    pub(super) fn lacks_request(&self) -> bool {
+        self.is_short && self.sent.len() + 1 < self.size && self.has_room()
+    }
+
+    /// Whether the round trip limits the rate.
+    pub(super) fn wants_streams(&self) -> bool {
+        self.is_short || self.size > USUAL
+    }
+
+    pub(super) fn on_request(&mut self, now: Instant) {
+        self.sent.push_back((now, self.answer_bytes()));
+    }
+
+    /// The oldest request has got so many bytes of records.
+    pub(super) fn on_answer(&mut self, bytes: usize, continues_stream: bool, now: Instant) {
+        let Some((sent, limit)) = self.sent.pop_front() else { return };
+        let took = now.saturating_duration_since(sent);
+        self.round_trip = self.round_trip.min(took);
+        let is_large = bytes > limit.min(self.partition_bytes) / 2;
+        self.is_short = is_large && took < self.round_trip * QUICK_ROUND_TRIPS;
+
+        // Each answer has room for a whole row.
+        let size_max = (USUAL * self.response_bytes / self.partition_bytes.max(1)).clamp(USUAL, REQUESTS_MAX);
+        self.size =
+            if self.is_short && continues_stream { self.size + 1 } else { self.size - 1 }.clamp(USUAL, size_max);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROW: usize = 1 << 20;
+
+    /// Copies 1,000 rows over a link. Returns the rows a second, the most requests in flight, and the longest time of an answer.
+    fn copy(round_trip_ms: f64, row_ms: f64, has_streams: bool) -> (f64, usize, Duration) {
+        let [round_trip, row] = [round_trip_ms, row_ms].map(|ms| Duration::from_secs_f64(ms / 1e3));
+        let (mut window, start) = (Window::new(10 * ROW, ROW), Instant::now());
+        window.on_request(start - round_trip);
+        window.on_answer(0, false, start);
+
+        let (mut now, mut most, mut longest) = (start, 0, Duration::ZERO);
+        for _ in 0..1_000 {
+            let is_stream = has_streams && window.wants_streams();
+            if window.has_room() {
+                window.on_request(now);
+            }
+            while window.lacks_request() {
+                window.on_request(now);
+            }
+            assert!(window.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() <= 20 * ROW);
+            most = most.max(window.under_way());
+
+            let sent = window.sent[0].0;
+            now = now.max(sent + round_trip) + row;
+            longest = longest.max(now - sent);
+            window.on_answer(ROW, is_stream, now);
+        }
+        (1_000.0 / (now - start).as_secs_f64(), most, longest)
+    }
+
+    #[test]
+    fn a_long_link_is_kept_full() {
+        let (rows_a_second, ..) = copy(50.0, 5.0, true);
+        assert!(rows_a_second > 180.0, "{rows_a_second} of 200");
+    }
+
+    #[test]
+    fn a_short_link_a_narrow_one_and_an_earlier_release_get_one_request_at_a_time() {
+        for (round_trip_ms, row_ms, has_streams) in [(0.2, 1.0, true), (50.0, 1_000.0, true), (50.0, 5.0, false)] {
+            assert_eq!(copy(round_trip_ms, row_ms, has_streams).1, 1, "{round_trip_ms} ms, {row_ms} ms for a row");
+        }
+    }
+
+    #[test]
+    fn a_full_link_delays_other_partitions_by_few_round_trips() {
+        let (rows_a_second, _, longest) = copy(50.0, 20.0, true);
+        assert!(rows_a_second > 48.0 && longest < Duration::from_millis(300), "{rows_a_second} of 50, {longest:?}");
+    }
+}
