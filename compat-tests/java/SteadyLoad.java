@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
  * The benchmark's steady load with Kafka's Java client. Its arguments, input and output are those of compat-tests/c/steady_load.c, but it
- * has only one producer and no groups.
+ * has only one producer and no groups. The consumer gets the settings for TLS, too.
  */
 public class SteadyLoad {
     /** The place of a record's number in its JSON. */
@@ -34,6 +34,9 @@ public class SteadyLoad {
     private final byte[] records;
     private final int recordBytes;
     private final KafkaProducer<byte[], byte[]> producer;
+    private final Map<String, Object> settings;
+    /** Whether the producer chooses the partitions, as it does for records without a key. */
+    private final boolean isSticky;
     private final Semaphore allArrived = new Semaphore(0);
 
     /** The present step. A record's latency is -1 until it arrives. */
@@ -48,17 +51,18 @@ public class SteadyLoad {
         recordBytes = Integer.parseInt(arguments[4]);
         require(arguments[5].equals("1") && arguments[6].equals("0"), "there is only one producer, and no group");
 
-        Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", arguments[0]));
+        settings = new HashMap<>(Map.of("bootstrap.servers", arguments[0]));
         for (String pair : Arrays.copyOfRange(arguments, 7, arguments.length)) {
             settings.put(pair.split("=")[0], pair.split("=")[1]);
         }
+        isSticky = "true".equals(settings.get("partitioner.ignore.keys"));
         producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
     }
 
     public static void main(String[] arguments) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, e) -> fail(e));
         var load = new SteadyLoad(arguments);
-        load.startConsumer(arguments[0]);
+        load.startConsumer();
 
         var steps = new Scanner(System.in, StandardCharsets.US_ASCII);
         while (steps.hasNextInt()) {
@@ -67,8 +71,7 @@ public class SteadyLoad {
         Runtime.getRuntime().halt(0);
     }
 
-    private void startConsumer(String broker) {
-        Map<String, Object> settings = Map.of("bootstrap.servers", broker);
+    private void startConsumer() {
         var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         var all = IntStream.range(0, partitions).mapToObj(partition -> new TopicPartition(topic, partition)).toList();
         consumer.assign(all);
@@ -114,7 +117,7 @@ public class SteadyLoad {
         System.out.println(latencyNs[count / 2] / 1000 + " " + latencyNs[(int) (count * 99L / 100)] / 1000);
     }
 
-    /** Records go to all partitions in turn. */
+    /** Records go to all partitions in turn, unless the producer chooses. */
     private void send(int number) {
         int from = number % (records.length / recordBytes) * recordBytes;
         byte[] record = Arrays.copyOfRange(records, from, from + recordBytes);
@@ -123,7 +126,7 @@ public class SteadyLoad {
         }
 
         sentNs[number] = System.nanoTime();
-        producer.send(new ProducerRecord<>(topic, number % partitions, null, record), (metadata, e) -> {
+        producer.send(new ProducerRecord<>(topic, isSticky ? null : number % partitions, null, record), (metadata, e) -> {
             if (e != null) {
                 fail(e);
             }

@@ -156,6 +156,9 @@ enum Task {
         /// The time that is added to each round trip.
         #[arg(long, default_value_t = 0)]
         latency_ms: u64,
+        /// Serves HTTPS, with the certificate of the tests.
+        #[arg(long)]
+        tls: bool,
     },
     /// The disks of three nodes fill together; each cure of `docs/operations.md` must make room.
     FullCluster {
@@ -320,8 +323,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Copiers(options) => Ok(copiers::run(&options, &tools)),
         Task::StreamsFailover => Ok(streams_failover::run(&tools)),
         Task::Tiering(options) => Ok(tiering::run(&options, &tools)),
-        Task::ObjectStore { latency_ms } => {
-            tiering::store::serve(&tools, Duration::from_millis(latency_ms)).map(|()| true)
+        Task::ObjectStore { latency_ms, tls } => {
+            tiering::store::serve(&tools, Duration::from_millis(latency_ms), tls).map(|()| true)
         }
         Task::FullCluster { only } => Ok(full_cluster::run(&tools, only.as_deref())),
         Task::Reassignments(options) => Ok(reassignments::run(&options, &tools)),

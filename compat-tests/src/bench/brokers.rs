@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use milena_controller::VoterAddress;
 use milena_test_nodes::{free_port, signal, try_until};
 
 use super::{PATIENCE, REFERENCE, pinned, wire};
@@ -70,7 +71,11 @@ impl Program {
 
     /// The command that runs `tool`, a class of Kafka's, or Milena itself.
     pub(super) fn command(&self, class: &str) -> Command {
-        let mut command = pinned::command(pinned::BROKER_CORE, self.executable());
+        self.command_on(pinned::BROKER_CORE, class)
+    }
+
+    fn command_on(&self, cores: &str, class: &str) -> Command {
+        let mut command = pinned::command(cores, self.executable());
         if let Self::Kafka { class_path, options, .. } = self {
             command.args(JVM_AS_SHIPPED).args(*options).args(["-cp", class_path, class]);
         }
@@ -95,12 +100,13 @@ pub(crate) struct Broker {
     tls_port: Option<u16>,
     /// The addresses of all nodes of its cluster.
     cluster: Vec<SocketAddr>,
+    cores: &'static str,
 }
 
 impl Broker {
     /// Starts a broker on an empty directory.
     pub(crate) fn start(program: &Program, dir: &Path) -> Outcome<(Self, Started)> {
-        let (mut broker, format) = Self::launch(program, dir, &free_ports(1), 0, "")?;
+        let (mut broker, format) = Self::launch(program, dir, &free_ports(1), 0, "", pinned::BROKER_CORE)?;
         let start = broker.await_first_answer(program.executable())?;
         Ok((broker, Started { format, start }))
     }
@@ -108,7 +114,7 @@ impl Broker {
     /// Starts a broker with a second listener, which has TLS.
     pub(crate) fn start_with_tls(program: &Program, dir: &Path) -> Outcome<Self> {
         let ports = Ports { tls: Some(free_port()), ..free_ports(1)[0] };
-        let (mut broker, _) = Self::launch(program, dir, &[ports], 0, "")?;
+        let (mut broker, _) = Self::launch(program, dir, &[ports], 0, "", pinned::BROKER_CORE)?;
         broker.await_first_answer(program.executable())?;
         Ok(broker)
     }
@@ -125,12 +131,47 @@ impl Broker {
         count: usize,
         properties: impl Fn(&str) -> Outcome<String>,
     ) -> Outcome<Vec<Self>> {
-        let ports = free_ports(count);
+        Self::start_nodes(program, dir, &free_ports(count), pinned::BROKER_CORE, properties)
+    }
+
+    /// Starts a cluster on both cores. Each node has a second listener, which has TLS.
+    pub(crate) fn start_on_both_cores(program: &Program, dir: &Path, count: usize) -> Outcome<Vec<Self>> {
+        let ports: Vec<_> = free_ports(count).into_iter().map(|it| Ports { tls: Some(free_port()), ..it }).collect();
+        Self::start_nodes(program, dir, &ports, pinned::BOTH_CORES, |_| Ok(String::new()))
+    }
+
+    /// Starts a node of Milena with one role and the default settings, on both cores. It does not wait for it.
+    pub(crate) fn launch_role(program: &Program, dir: &Path, id: i32, voters: &[VoterAddress]) -> Outcome<Self> {
+        let voter = voters.iter().find(|voter| voter.node_id == id);
+        let (role, listener, port) = match voter {
+            Some(voter) => ("controller", "CONTROLLER", voter.port),
+            None => ("broker", "PLAINTEXT", free_port()),
+        };
+        let (dir, quorum) = (dir.join(id.to_string()), voters.iter().map(ToString::to_string).collect::<Vec<_>>());
+        let properties = format!(
+            "process.roles={role}\nnode.id={id}\nlisteners={listener}://127.0.0.1:{port}\nlog.dirs=data\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters={}\n",
+            quorum.join(",")
+        );
+        empty_dir(&dir)?;
+        fs::write(dir.join("server.properties"), properties)?;
+        let (cores, address) = (pinned::BOTH_CORES, SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        let child = spawn(program, &dir, voters[0].port, cores)?;
+        Ok(Self { child, dir, address, tls_port: None, cluster: vec![address], cores })
+    }
+
+    fn start_nodes(
+        program: &Program,
+        dir: &Path,
+        ports: &[Ports],
+        cores: &'static str,
+        properties: impl Fn(&str) -> Outcome<String>,
+    ) -> Outcome<Vec<Self>> {
         let launch = |index: usize| {
             let more = properties(&ports[index].listeners())?;
-            Ok(Self::launch(program, &dir.join(index.to_string()), &ports, index, &more)?.0)
+            Ok(Self::launch(program, &dir.join(index.to_string()), ports, index, &more, cores)?.0)
         };
-        let mut nodes = (0..count).map(launch).collect::<Outcome<Vec<_>>>()?;
+        let mut nodes = (0..ports.len()).map(launch).collect::<Outcome<Vec<_>>>()?;
         for node in &mut nodes {
             node.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))?;
         }
@@ -144,6 +185,7 @@ impl Broker {
         ports: &[Ports],
         index: usize,
         more: &str,
+        cores: &'static str,
     ) -> Outcome<(Self, Option<Duration>)> {
         empty_dir(dir)?;
         fs::create_dir_all(dir.join("data"))?;
@@ -153,10 +195,10 @@ impl Broker {
             Program::Milena { .. } => None,
             Program::Kafka { .. } => Some(format(program, &properties, ports)?),
         };
-        let child = spawn(program, dir, ports[0].plain)?;
+        let child = spawn(program, dir, ports[0].plain, cores)?;
         let cluster: Vec<_> = ports.iter().map(|ports| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.plain))).collect();
         Ok((
-            Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster },
+            Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster, cores },
             format,
         ))
     }
@@ -167,6 +209,15 @@ impl Broker {
 
     pub(crate) fn cluster(&self) -> &[SocketAddr] {
         &self.cluster
+    }
+
+    pub(crate) fn cores(&self) -> &'static str {
+        self.cores
+    }
+
+    /// What it has printed.
+    pub(crate) fn log(&self) -> Outcome<String> {
+        Ok(fs::read_to_string(self.dir.join("broker.log"))?)
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -202,7 +253,7 @@ impl Broker {
     pub(crate) fn start_again(&mut self, program: &Program, properties: &str) -> Outcome {
         let file = self.dir.join("server.properties");
         fs::write(&file, fs::read_to_string(&file)? + properties)?;
-        self.child = spawn(program, &self.dir, self.cluster[0].port())?;
+        self.child = spawn(program, &self.dir, self.cluster[0].port(), self.cores)?;
         self.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))
     }
 
@@ -255,9 +306,15 @@ fn cluster_id(first_port: u16) -> String {
     format!("4L6g3nShT-eMCtK-{first_port:05}w")
 }
 
-fn spawn(program: &Program, dir: &Path, first_port: u16) -> Outcome<Child> {
+fn spawn(program: &Program, dir: &Path, first_port: u16, cores: &str) -> Outcome<Child> {
     let log = File::create(dir.join("broker.log"))?;
-    let mut command = program.command("kafka.Kafka");
+    let mut command = program.command_on(cores, "kafka.Kafka");
+    // Milena trusts the S3 server of W60. A JVM that is started without Kafka's script ignores the variable.
+    let trust = format!("{}/broker/tls/testdata/ca.jks", workspace().display());
+    command.env(
+        "KAFKA_OPTS",
+        format!("-Djavax.net.ssl.trustStore={trust} -Djavax.net.ssl.trustStorePassword=store-secret"),
+    );
     command.arg(dir.join("server.properties")).current_dir(dir).env("CLUSTER_ID", cluster_id(first_port));
     Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
 }

@@ -96,7 +96,7 @@ impl Client {
         let (java, jars) = match library {
             Library::Librdkafka => return Ok(pinned::command(pinned::CLIENT_CORE, &self.steady)),
             Library::SystemLibrdkafka => return Ok(pinned::command(pinned::CLIENT_CORE, &self.steady_with_zstd)),
-            Library::Java => java()?,
+            Library::Java | Library::JavaOnBothCores => java()?,
         };
 
         let classes = self.dir.join("classes");
@@ -110,9 +110,14 @@ impl Client {
             self.is_java_compiled.set(true);
         }
 
-        // The optimising compiler would take the core from the client's threads for minutes.
-        let mut command = pinned::command(pinned::CLIENT_CORE, &java);
-        command.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dlog4j2.level=OFF"]);
+        let (cores, options) = match library {
+            // Only the optimising compiler uses the processor's AES.
+            Library::JavaOnBothCores => (pinned::BOTH_CORES, ["-Xmx512m", "-Xms512m"]),
+            // It would take the one core from the client's threads for minutes.
+            _ => (pinned::CLIENT_CORE, ["-Xmx256m", "-XX:TieredStopAtLevel=1"]),
+        };
+        let mut command = pinned::command(cores, &java);
+        command.args(options).arg("-Dlog4j2.level=OFF");
         command.args(["-cp", &format!("{}:{jars}", classes.display()), "SteadyLoad"]);
         Ok(command)
     }
@@ -147,9 +152,9 @@ impl Client {
     }
 
     /// An S3 server on the client's core. It prints the brokers' keys and an empty line, and serves until its input ends.
-    pub(super) fn object_store(&self, latency_ms: u64) -> Command {
+    pub(super) fn object_store(&self, latency_ms: u64, has_tls: bool) -> Command {
         let mut command = pinned::command(pinned::CLIENT_CORE, &self.compat);
-        command.args(["object-store", "--latency-ms", &latency_ms.to_string()]);
+        command.args(["object-store", "--latency-ms", &latency_ms.to_string()]).args(has_tls.then_some("--tls"));
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command
     }

@@ -198,7 +198,7 @@ impl Cluster {
     }
 
     fn search_once(&self, runs: &mut Runs, clients: &mut Clients) -> Outcome {
-        let rate = search(if runs.quick { 2 } else { SEARCH_STEPS }, |rate| {
+        let rate = search(FIRST_RATE, if runs.quick { 2 } else { SEARCH_STEPS }, |rate| {
             let mut step = clients.step(rate, SEARCH_STEP_SECONDS)?;
             // One pause of the machine can spoil a step this short.
             if step.p99_ms >= LATENCY_LIMIT_MS && step.p50_ms < LATENCY_LIMIT_MS / 2.0 {
@@ -253,10 +253,10 @@ impl Cluster {
 
 /// The highest rate that `holds` within so many steps, or 0. It doubles or halves the rate until the result changes, and then
 /// bisects.
-fn search(steps: usize, mut holds: impl FnMut(u32) -> Outcome<bool>) -> Outcome<u32> {
+pub(super) fn search(first_rate: u32, steps: usize, mut holds: impl FnMut(u32) -> Outcome<bool>) -> Outcome<u32> {
     let (mut good, mut bad) = (0, None);
     for _ in 0..steps {
-        let rate = bad.map_or(FIRST_RATE.max(good * 2), |bad| u32::midpoint(good, bad));
+        let rate = bad.map_or(first_rate.max(good * 2), |bad| u32::midpoint(good, bad));
         if rate < LOWEST_RATE {
             break;
         }
@@ -275,7 +275,8 @@ mod tests {
 
     #[test]
     fn the_search_ends_on_a_rate_that_held_just_below_the_limit() {
-        let found = [10, 300, 5200, 1_000_000].map(|limit| search(SEARCH_STEPS, |rate| Ok(rate <= limit)).unwrap());
+        let found =
+            [10, 300, 5200, 1_000_000].map(|limit| search(FIRST_RATE, SEARCH_STEPS, |rate| Ok(rate <= limit)).unwrap());
         assert_eq!(found, [0, 296, 5000, 64_000]);
     }
 }

@@ -1,5 +1,5 @@
 //! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
-//! and so do W36 and W50 to W80.
+//! and so do W36 and W50 to W90.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{Outcome, bench::shell::say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 20] = [
+pub(crate) const ALL: [(&str, &str, Measure); 23] = [
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
@@ -29,6 +29,8 @@ pub(crate) const ALL: [(&str, &str, Measure); 20] = [
     ("W51", "the same rate on 100 and 1,000 connections", super::spread::connections),
     ("W52", "the same rate to 10 and 100 groups", super::spread::groups),
     ("W53", "a follower catches up over a link with a round trip of 50 ms", super::link::run),
+    ("W54", "6 and 60 idle brokers", super::many_brokers::idle),
+    ("W55", "the controllers of 500 stand-ins and 200,000 partitions", super::many_brokers::controllers_alone),
     ("W60", "uploads to an S3 server", super::tiering::uploads),
     ("W61", "a light load alone, and beside uploads", super::tiering::latency),
     ("W62", "a consumer reads from a store with a latency of 100 ms", super::tiering::reads),
@@ -38,6 +40,7 @@ pub(crate) const ALL: [(&str, &str, Measure); 20] = [
     ("W72", "a mirror of 10,000 partitions", super::mirroring::many_partitions),
     ("W73", "the cut-over of 1,000 idle partitions", super::mirroring::cut_over),
     ("W80", "a scrub, and a light load beside it", super::scrubbing::cost),
+    ("W90", "three nodes and Java's clients on both cores", super::comparison::run),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.

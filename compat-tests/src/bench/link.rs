@@ -27,7 +27,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(50);
 /// Only a follower that hangs takes longer.
 const PATIENCE: Duration = Duration::from_mins(1);
 /// Partitions, and their megabytes together.
-const SIZES: [(i32, u64); 2] = [(1, 50), (16, 400)];
+const SIZES: [(i32, u64); 2] = [(1, 400), (16, 400)];
 const SETTINGS: [(&str, [&str; 2]); 2] =
     [("", ["W53/1", "W53/16"]), ("num.replica.fetchers=4\n", ["W53/1/fetchers", "W53/16/fetchers"])];
 

@@ -65,6 +65,11 @@ pub(crate) struct Footprint {
     pub(crate) threads: f64,
 }
 
+/// The most memory that the process has had resident.
+pub(crate) fn peak_megabytes_of(pid: u32) -> Outcome<f64> {
+    Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/status"))?, "VmHWM").ok_or("no VmHWM")? * 1024.0 / 1e6)
+}
+
 /// The footprint of a process now.
 pub(crate) fn footprint_of(pid: u32) -> Outcome<Footprint> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;

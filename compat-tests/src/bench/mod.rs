@@ -9,6 +9,7 @@
 mod brokers;
 mod client;
 mod cluster;
+mod comparison;
 mod coordinators;
 mod device;
 mod dialogue;
@@ -18,6 +19,7 @@ mod growth;
 mod link;
 pub(crate) mod load;
 mod machine;
+mod many_brokers;
 mod measure;
 mod mirroring;
 mod monitoring;
@@ -68,11 +70,11 @@ const SETS: [(&str, &str); 6] = [
     (
         "whole-page",
         "W1 W1/16 W3 W4 W6 W8 W14 W14/10 W17 W18 W20 W22/1 W22/10 W22/100 W22/848/1 W22/848/10 W22/848/100 W24 W-TLS W-TLS/fetch \
-         W30 W31 W32 W33 W34 W35 W36 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47 W48 \
-         W50 W51 W52 W53 W60 W61 W62 W63 W70 W71 W72 W73 W80",
+         W30 W31 W32 W33 W34 W35 W36 W40 W40/java W41 W41/java W42 W42/10000 W43 W43/unverified W44 W45/lz4 W45/zstd W46 W47 W48 \
+         W50 W51 W52 W53 W54 W55 W60 W61 W62 W63 W70 W71 W72 W73 W80 W90",
     ),
     ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47"),
-    ("growth", "W50 W51 W52 W53"),
+    ("growth", "W50 W51 W52 W53 W54 W55"),
     ("tiering", "W60 W61 W62 W63"),
     ("mirroring", "W70 W71 W72 W73"),
     ("W-TLS", "W-TLS W-TLS/fetch"),
@@ -85,7 +87,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`) or by a set (`whole-page`, `page`, `growth`, `tiering`, `mirroring`). W30 to W36 and W50 to W80 run only if they are named.
+    /// Only these workloads, by their ids (`W1,W8`) or by a set (`whole-page`, `page`, `growth`, `tiering`, `mirroring`). W30 to W36 and W50 to W90 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.

@@ -14,8 +14,10 @@ use crate::{
 pub(crate) const BROKER_CORE: &str = "1";
 /// The core of the client, and of the benchmark itself.
 pub(crate) const CLIENT_CORE: &str = "0";
+/// For the workloads in which brokers and clients share the machine.
+pub(crate) const BOTH_CORES: &str = "0,1";
 
-/// `program` on one core, its process id being that of the child.
+/// `program` on these cores, its process id being that of the child.
 pub(crate) fn command(core: &str, program: &Path) -> Command {
     let mut command = Command::new("setsid");
     // Where the machine forbids a raised priority or has no autogroups, the program runs without.

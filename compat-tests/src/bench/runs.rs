@@ -71,7 +71,18 @@ impl Runs {
         self.prepare_memory(broker, workload)?;
 
         let fetched_before = measure::bytes_fetched_by(broker.pid())?;
-        let run = self.drive(broker, workload)?;
+        let is_unverified = workload.id == workload::UNVERIFIED && turn.contender == Contender::Milena;
+        let set_key = |value| {
+            if is_unverified {
+                wire::set_broker_key(broker.address(), "unverified.device.reads.enable", value)
+            } else {
+                Ok(())
+            }
+        };
+        set_key("true")?;
+        let run = self.drive(broker, workload);
+        set_key("false")?;
+        let run = run?;
         let fetched_share = (measure::bytes_fetched_by(broker.pid())? - fetched_before) / 1e9 / run.gigabytes;
         self.verify(workload, &run, fetched_share)?;
 

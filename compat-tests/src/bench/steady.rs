@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    brokers::Broker,
+    brokers::{Broker, pem_file},
     dialogue::Dialogue,
     report::{Contender, Metric, OVERLOADED},
     runs::Runs,
@@ -24,6 +24,8 @@ const RECORD_FILE_BYTES: usize = 1_000_000;
 const QUICK_SECONDS: f64 = 0.2;
 /// A broker does not sustain a rate if the median record takes longer.
 pub(super) const LATE_FROM_MS: f64 = 100.0;
+/// Among the settings of a load in Java, it makes both clients use the listener with TLS.
+pub(super) const TLS: &str = "security.protocol=SSL";
 
 /// Which client library.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub(super) enum Library {
     /// The system's librdkafka. The one that cargo builds has no zstd.
     SystemLibrdkafka,
     Java,
+    /// Java on both cores, with its optimising compiler.
+    JavaOnBothCores,
 }
 
 /// What the clients do. Producers are idempotent, with `acks=all`.
@@ -85,6 +89,8 @@ impl Load {
 pub(super) struct Clients {
     program: Dialogue,
     nodes: Vec<u32>,
+    /// Whether brokers and clients share both cores.
+    is_shared: bool,
     quick: bool,
 }
 
@@ -93,6 +99,7 @@ pub(super) struct Step {
     pub(super) records: f64,
     /// The time in which the records were due.
     planned_seconds: f64,
+    is_shared: bool,
     /// From producer to consumer.
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
@@ -106,13 +113,23 @@ impl Clients {
         load.create_topics(nodes)?;
 
         let mut command = runs.client.steady(load.library)?;
-        command.args([&nodes[0].address().to_string(), load.topic, &load.partitions.to_string()]);
+        let mut address = nodes[0].address();
+        let has_tls = load.settings.contains(&TLS);
+        if has_tls {
+            address.set_port(nodes[0].tls_port().ok_or("no listener with TLS")?);
+        }
+        command.args([&address.to_string(), load.topic, &load.partitions.to_string()]);
         command.arg(record_file(&runs.dir, load.record_bytes)?).arg(load.record_bytes.to_string());
         command.args([load.producers.to_string(), load.groups.to_string()]);
         command.args(["acks=all", "enable.idempotence=true"]).args(load.settings);
+        if has_tls {
+            command.arg("ssl.truststore.type=PEM").arg(format!("ssl.truststore.location={}", pem_file("ca")));
+        }
         let program = Dialogue::start(&mut command)?;
 
-        let mut clients = Self { program, nodes: nodes.iter().map(Broker::pid).collect(), quick: runs.quick };
+        let is_shared = load.library == Library::JavaOnBothCores;
+        let mut clients =
+            Self { program, nodes: nodes.iter().map(Broker::pid).collect(), is_shared, quick: runs.quick };
         clients.step(load.rate, if load.library == Library::Java { 4.0 } else { 1.5 })?;
         Ok(clients)
     }
@@ -129,6 +146,7 @@ impl Clients {
         Ok(Step {
             records,
             planned_seconds,
+            is_shared: self.is_shared,
             p50_ms: p50_us.parse::<f64>()? / 1e3,
             p99_ms: p99_us.parse::<f64>()? / 1e3,
             brokers: brokers.spent()?,
@@ -149,10 +167,13 @@ impl Clients {
 }
 
 impl Step {
-    /// Whether the brokers' core was full, or the records were late. A full core says nothing about the cost of a record:
+    /// Whether the brokers' cores were full, or the records were late. A full core says nothing about the cost of a record:
     /// clients then send fewer and larger requests.
     pub(super) fn is_overloaded(&self) -> bool {
-        self.brokers.percent_of_a_core() + self.brokers.compilers_percent_of_a_core() >= 90.0 || self.is_late()
+        let percent = |spent: &Spent| spent.percent_of_a_core() + spent.compilers_percent_of_a_core();
+        let brokers = percent(&self.brokers);
+        let busy = if self.is_shared { f64::midpoint(brokers, percent(&self.clients)) } else { brokers };
+        busy >= 90.0 || self.is_late()
     }
 
     pub(super) fn is_late(&self) -> bool {
@@ -237,7 +258,8 @@ mod tests {
     fn a_full_core_or_late_records_are_an_overload() {
         let cost = |cpu_seconds, seconds, p50_ms| {
             let (brokers, clients) = (Spent { seconds, cpu_seconds, ..Spent::default() }, Spent::default());
-            let step = Step { records: 1e4, planned_seconds: 10.0, p50_ms, p99_ms: 500.0, brokers, clients };
+            let step =
+                Step { records: 1e4, planned_seconds: 10.0, is_shared: false, p50_ms, p99_ms: 500.0, brokers, clients };
             Some(step.microseconds_per_record()).filter(|cost| cost.is_finite())
         };
         assert_eq!(cost(8.0, 10.1, 7.0), Some(800.0));

@@ -23,6 +23,8 @@ use super::{
 use crate::Outcome;
 
 const TOPIC: &str = "history";
+/// The only workload that reaches the store over HTTPS.
+const OVER_HTTPS: &str = "W60";
 const MEGABYTES: u64 = 400;
 const SEGMENT_MEGABYTES: u64 = 50;
 const PROPERTIES: &str =
@@ -42,14 +44,17 @@ impl Drop for Store {
 /// W60
 pub(super) fn uploads(growth: &mut Growth<'_>) -> Outcome {
     let figures = [("broker CPU", "s/GB"), ("added memory", "MB anonymous")];
-    rounds(growth, ("W60", 0), (MEGABYTES, SEGMENT_MEGABYTES), figures, |growth, broker, megabytes| {
+    let measure = |growth: &Growth<'_>, broker: &mut Broker, megabytes: u64| {
         restart(growth, broker, "")?;
         let peak = until_local(broker, 1)?;
         let cpu = measure::cpu_of(broker.pid())?.as_secs_f64();
 
         restart(growth, broker, "")?;
         Ok([cpu * 1e3 / megabytes as f64, peak - measure::footprint_of(broker.pid())?.anonymous_megabytes])
-    })
+    };
+    [OVER_HTTPS, "W60/http"]
+        .into_iter()
+        .try_for_each(|id| rounds(growth, (id, 0), (MEGABYTES, SEGMENT_MEGABYTES), figures, measure))
 }
 
 /// W61. The uploads are limited to a rate at which they outlast the producer.
@@ -135,7 +140,7 @@ fn rounds<const N: usize>(
     ];
 
     for _ in 0..growth.rounds {
-        let store = start_store(growth, latency_ms)?;
+        let store = start_store(growth, latency_ms, id == OVER_HTTPS)?;
         let properties = |_: &str| Ok(format!("{}{PROPERTIES}", store.1));
         let mut broker =
             Broker::start_cluster_with(growth.program, &growth.runs.dir.join("Milena"), 1, properties)?.remove(0);
@@ -153,8 +158,8 @@ fn rounds<const N: usize>(
     Ok(())
 }
 
-fn start_store(growth: &Growth<'_>, latency_ms: u64) -> Outcome<Store> {
-    let mut store = Store(growth.runs.client.object_store(latency_ms).spawn()?, String::new());
+fn start_store(growth: &Growth<'_>, latency_ms: u64, has_tls: bool) -> Outcome<Store> {
+    let mut store = Store(growth.runs.client.object_store(latency_ms, has_tls).spawn()?, String::new());
     let lines = BufReader::new(store.0.stdout.take().ok_or("no pipe to the store")?).lines();
     store.1 = lines.map_while(Result::ok).take_while(|line| !line.is_empty()).map(|line| line + "\n").collect();
     if store.1.is_empty() { Err("SeaweedFS does not start; `cargo xtask tools` installs it".into()) } else { Ok(store) }

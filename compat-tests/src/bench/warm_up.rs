@@ -73,8 +73,7 @@ pub(super) fn run(
     end_round: impl Fn(&Runs) -> Outcome,
 ) -> Outcome {
     section("warming Kafka up");
-    let pin = |cores: &str| nodes.iter().try_for_each(|node| pinned::move_threads(node.pid(), cores));
-    pin(&format!("{},{}", pinned::CLIENT_CORE, pinned::BROKER_CORE))?;
+    nodes.iter().try_for_each(|node| pinned::move_threads(node.pid(), pinned::BOTH_CORES))?;
 
     let give_up = Instant::now() + limit;
     let mut cold: Vec<_> = workloads.iter().map(|&id| Curve { workload: id.to_owned(), ..Curve::default() }).collect();
@@ -100,7 +99,7 @@ pub(super) fn run(
             runs.report.warm_ups.append(&mut cold);
         }
     }
-    pin(pinned::BROKER_CORE)
+    nodes.iter().try_for_each(|node| pinned::move_threads(node.pid(), node.cores()))
 }
 
 /// The curve that says whether Kafka was warm in `workload`. Some workloads share the curve of a similar load.
@@ -113,7 +112,7 @@ pub(super) fn warmed_by(workload: &str) -> &str {
     match workload {
         "W42" | "W46" => "W40",
         "W24/W8" => "W8",
-        _ => workload.trim_end_matches("/low"),
+        _ => workload.trim_end_matches("/low").trim_end_matches("/highest"),
     }
 }
 

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
+        CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
         create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     },
     protocol::Request,
 };
+use milena_metadata::image::ConfigResourceType;
 use milena_test_nodes::try_until;
 use uuid::Uuid;
 
@@ -50,6 +52,12 @@ pub(super) fn create_topics(
     };
     let topic = CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(nodes.len() as i16);
     create(nodes, names, partitions, topic.with_configs(configs.iter().map(config).collect()))
+}
+
+/// Creates a topic with so many replicas, which the controller places.
+pub(super) fn create_replicated_topic(nodes: &[SocketAddr], name: &str, partitions: i32, replicas: i16) -> Outcome {
+    let topic = CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(replicas);
+    create(nodes, &[name.to_owned()], partitions, topic)
 }
 
 /// Creates a topic whose partitions all have these replicas. The first one leads.
@@ -102,6 +110,16 @@ pub(super) fn has_first_record(address: SocketAddr, topic: &str) -> Outcome<bool
     let answer = call(address, 4, &request.with_max_wait_ms(500).with_max_bytes(1))?;
     let mut rows = answer.responses.into_iter().flat_map(|topic| topic.partitions);
     Ok(rows.any(|row| row.records.is_some_and(|records| !records.is_empty())))
+}
+
+/// Sets a key for all brokers.
+pub(super) fn set_broker_key(address: SocketAddr, key: &str, value: &str) -> Outcome {
+    let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    let resource =
+        AlterConfigsResource::default().with_resource_type(ConfigResourceType::Broker as i8).with_configs(vec![config]);
+    let answer = call(address, 0, &IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+    let code = answer.responses.first().map(|row| row.error_code);
+    if code == Some(0) { Ok(()) } else { Err(format!("cannot set {key}: error code {code:?}").into()) }
 }
 
 /// Deletes a topic. A workload that failed may not have created it.

@@ -69,6 +69,8 @@ pub(crate) enum Figure {
     PerRebalance,
 }
 
+/// Kafka runs this workload as W43.
+pub(super) const UNVERIFIED: &str = "W43/unverified";
 pub(super) const BULK: &[(&str, &str)] = &[("batch.size", "1000000"), ("linger.ms", "5")];
 const ONE_MESSAGE_A_REQUEST: &[(&str, &str)] = &[("linger.ms", "0"), ("batch.num.messages", "1")];
 const NO_LINGER: &[(&str, &str)] = &[("linger.ms", "0")];
@@ -164,6 +166,14 @@ pub(crate) const ALL: &[Workload] = &[
     Workload {
         id: "W43",
         title: "read back what W1 wrote, from the device",
+        partitions: 1,
+        topic: &[],
+        job: Job::ReadBack { of: "W1" },
+        figure: Figure::PerGigabyteFromDevice,
+    },
+    Workload {
+        id: UNVERIFIED,
+        title: "W43 with unverified.device.reads.enable",
         partitions: 1,
         topic: &[],
         job: Job::ReadBack { of: "W1" },

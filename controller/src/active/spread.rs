@@ -1,9 +1,20 @@
 //! A success means visible: the answer to a change waits until all living nodes act on it, but never long.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::future::{join, join_all};
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use crate::{
     changes::Published,
@@ -16,38 +27,47 @@ use crate::{
 const PATIENCE: Duration = Duration::from_millis(100);
 /// The question to a distant node goes on after the answer to the client, so that its connection is kept.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum changes whose questions go on like that.
-const LINGERING_MAX: usize = 16;
 
 /// Holds answers back until all nodes have caught up with them.
 pub(crate) struct Spread {
     pool: Arc<Pool>,
     published: Arc<Published>,
     under_way: JoinSet<()>,
+    /// The changes whose questions have gone on after the answer.
+    late: Arc<AtomicUsize>,
 }
 
 impl Spread {
     pub(crate) fn new(pool: Arc<Pool>, published: Arc<Published>) -> Self {
-        Self { pool, published, under_way: JoinSet::new() }
+        Self { pool, published, under_way: JoinSet::new(), late: Arc::default() }
     }
 
     /// Answers once this node and all `others` act on the metadata up to `offset`. A lone node's broker waits for itself.
-    pub(crate) fn answer(&mut self, others: Vec<NodeId>, offset: i64, answers: Answers) {
+    pub(crate) fn answer(&mut self, others: BTreeSet<NodeId>, offset: i64, answers: Answers) {
         while self.under_way.try_join_next().is_some() {}
         if others.is_empty() {
             answers.send(&Ok::<i64, SubmitError>(offset));
             return;
         }
-        let lingers = self.under_way.len() < LINGERING_MAX;
-        let (pool, published) = (Arc::clone(&self.pool), Arc::clone(&self.published));
+        if self.late.load(Ordering::Relaxed) > 0 {
+            // That node would use up the time again, and each further question needs another connection to every node.
+            self.under_way.spawn(async move {
+                sleep(PATIENCE).await;
+                answers.send(&Ok(offset));
+            });
+            return;
+        }
+        let (pool, published, late) = (Arc::clone(&self.pool), Arc::clone(&self.published), Arc::clone(&self.late));
         self.under_way.spawn(async move {
             let message = Message::Reach { offset, timeout_ms: PATIENCE.as_millis() as u32 };
             let asked = others.iter().map(|node| pool.call(*node, &message, CALL_TIMEOUT));
             let mut all = pin!(join(published.reached(offset), join_all(asked)));
             let is_late = timeout(PATIENCE, &mut all).await.is_err();
             answers.send(&Ok(offset));
-            if is_late && lingers {
+            if is_late {
+                late.fetch_add(1, Ordering::Relaxed);
                 let _ = timeout(CALL_TIMEOUT, all).await;
+                late.fetch_sub(1, Ordering::Relaxed);
             }
         });
     }

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout_at},
 };
 use uuid::Uuid;
 
@@ -60,6 +60,8 @@ pub(crate) const REQUESTS_MAX: usize = 1024;
 const OWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two questions whether a majority hears this leader again.
 const CUT_OFF_PAUSE: Duration = Duration::from_millis(50);
+/// A heartbeat waits a millisecond for so many registered brokers.
+const BROKERS_PER_MILLISECOND: usize = 10;
 /// All disks may be full: then the nodes do not pass the leadership round and round.
 const GIVE_WAY_AGAIN: Duration = Duration::from_mins(1);
 
@@ -214,6 +216,7 @@ impl Writer {
                     }
                 }
             }
+            self.gather_heartbeats().await;
             while self.waiting.len() < REQUESTS_MAX
                 && let Ok(request) = self.requests.try_recv()
             {
@@ -232,6 +235,23 @@ impl Writer {
             self.write_batch(term, kraft_refusal).await;
         }
         true
+    }
+
+    /// A batch costs time for each broker, however few requests it has. So in a large cluster a heartbeat waits a few milliseconds for
+    /// others. Any other request ends the wait.
+    async fn gather_heartbeats(&mut self) {
+        let image = self.published.image();
+        let wait = Duration::from_millis((image.brokers.len() / BROKERS_PER_MILLISECOND) as u64)
+            .min(self.broker_session_timeout / 100);
+        let may_wait = |request: &Request| {
+            matches!(request.operation, Operation::BrokerHeartbeat { .. }) && is_small(&request.operation, &image)
+        };
+        let deadline = Instant::now() + wait;
+        let mut goes_on = !wait.is_zero() && !self.waiting.is_empty() && self.waiting.iter().all(may_wait);
+        while goes_on && let Ok(Some(request)) = timeout_at(deadline, self.requests.recv()).await {
+            goes_on = may_wait(&request) && self.waiting.len() + 1 < REQUESTS_MAX;
+            self.waiting.push_back(request);
+        }
     }
 
     /// This node would refuse new topics and producers while its disk is full. Returns whether another one was asked to
@@ -340,12 +360,13 @@ impl Writer {
     /// Decides what waits, as far as it fits into one entry, makes it true, and answers.
     async fn write_batch(&mut self, term: u64, kraft_refusal: Option<String>) {
         let due = self.take_due(term).await;
-        let controllers = self.node.registered_controllers();
-        let due = self.unregister_controllers(due, &controllers).await;
         let applied = self.published.image();
         let are_small = due.iter().all(|request| is_small(&request.operation, &applied));
+        // These lists cost time for each member, and no small operation reads them.
+        let controllers = if are_small { Vec::new() } else { self.node.registered_controllers() };
+        let due = self.unregister_controllers(due, &controllers).await;
         let deciding = Deciding {
-            applied,
+            applied: self.published.image(),
             term,
             clock: Arc::clone(&self.env.clock),
             node_id: self.node_id,
@@ -356,7 +377,7 @@ impl Writer {
             random: SmallRng::from_rng(&mut self.random),
             kraft_version: self.peers.kraft_version(),
             kraft_refusal,
-            controller_versions: self.controller_versions(),
+            controller_versions: if are_small { Vec::new() } else { self.controller_versions() },
         };
         let decided = if are_small {
             Ok(deciding.run(due))

@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{access::Access, config::ControllerConfig, past::history::CONTRADICTED};
 
-/// Connections that may wait for `accept`, as Kafka's `socket.listen.backlog.size`.
-const BACKLOG: i32 = 50;
+/// Connections that may wait for `accept`. All brokers may connect at once, and a voter that finds no room waits a second.
+const BACKLOG: i32 = 1024;
 /// After `accept` failed: an immediate retry would only spin until a descriptor is free.
 const RETRY_ACCEPT: Duration = Duration::from_millis(50);
 /// A caller that does not introduce itself is let go.

@@ -13,12 +13,13 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, oneshot},
-    time::{sleep, timeout},
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     Peers,
+    by_node::{Signals, Sweep},
     link::{Link, LinkError},
     message::{Answer, Request},
 };
@@ -35,7 +36,8 @@ pub(crate) struct Lasting {
     /// The nodes whose last call has failed.
     failing: Mutex<BTreeSet<NodeId>>,
     nodes: Mutex<BTreeMap<NodeId, Spare>>,
-    changed: Notify,
+    changed: Signals,
+    sweep: Sweep,
 }
 
 #[derive(Debug, Default)]
@@ -92,14 +94,16 @@ pub(crate) async fn call(
 /// Takes a connection that has no answer under way.
 pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
     let mut nodes = peers.lasting.nodes.lock();
-    nodes.retain(|_, spare| {
-        spare.links.retain_mut(Link::is_idle);
-        spare.is_opening || !spare.links.is_empty()
-    });
+    if peers.lasting.sweep.is_due(Instant::now()) {
+        nodes.retain(|_, spare| {
+            spare.links.retain_mut(Link::is_idle);
+            spare.is_opening || !spare.links.is_empty()
+        });
+    }
     let links = &mut nodes.entry(node).or_default().links;
     links.truncate(SPARE_MAX - 1);
     links.push(link);
-    peers.lasting.changed.notify_waiters();
+    peers.lasting.changed.of(node.id).notify_waiters();
 }
 
 async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError> {
@@ -107,7 +111,7 @@ async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError>
     let mut failure = None;
     loop {
         // Before the look, so that none is missed.
-        let changed = peers.lasting.changed.notified();
+        let changed = peers.lasting.changed.of(node.id).notified();
         let is_opening = {
             let mut nodes = peers.lasting.nodes.lock();
             let spare = nodes.entry(node).or_default();
@@ -137,5 +141,5 @@ async fn open_spare(peers: Arc<Peers>, node: NodeId, caller: oneshot::Sender<Lin
         Err(error) => drop(caller.send(error)),
     }
     peers.lasting.nodes.lock().entry(node).or_default().is_opening = false;
-    peers.lasting.changed.notify_waiters();
+    peers.lasting.changed.of(node.id).notify_waiters();
 }

@@ -6,6 +6,7 @@
 mod access;
 mod addresses;
 pub(crate) mod answering;
+mod by_node;
 pub(crate) mod deaths;
 pub(crate) mod fields;
 pub(crate) mod greeting;
@@ -13,6 +14,7 @@ mod incarnations;
 pub(crate) mod lasting;
 pub(crate) mod link;
 pub(crate) mod message;
+mod observers;
 pub(crate) mod operation;
 pub(crate) mod pool;
 pub(crate) mod profile;
@@ -42,6 +44,7 @@ use crate::{
         incarnations::Incarnations,
         lasting::Lasting,
         message::Role,
+        observers::Observers,
         profile::{Profile, Profiles},
         refusals::Refusals,
         reversed::Reversed,
@@ -77,6 +80,7 @@ pub(crate) struct Peers {
     addresses: Addresses,
     pub(crate) connector: Connector,
     pub(crate) lasting: Lasting,
+    pub(crate) observers: Observers,
     /// Connections that other nodes have opened to answer on them.
     pub(crate) reversed: Reversed,
     /// Unknown on a new node, until it hears of a cluster or forms one.
@@ -121,6 +125,7 @@ impl Peers {
             addresses: Addresses::new(config),
             connector: config.connector.clone(),
             lasting: Lasting::default(),
+            observers: Observers::default(),
             cluster_id: Mutex::new(config.cluster_id.clone()),
             is_listening: AtomicBool::new(false),
             is_new: AtomicBool::new(false),

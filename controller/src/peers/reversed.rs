@@ -16,15 +16,16 @@ use std::{
 use milena_net::PeerStream;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::oneshot,
     task::JoinSet,
-    time::timeout,
+    time::{Instant, timeout},
 };
 use uuid::Uuid;
 
 use super::{
     Peers,
     answering::{Answering, answer_message, next_message},
+    by_node::{Signals, Sweep},
     greeting::Welcome,
     link::{Link, Witness},
     message::Request,
@@ -43,37 +44,47 @@ const UNUSED_PER_NODE: usize = 4;
 pub(crate) struct Reversed {
     unused: Mutex<BTreeMap<NodeId, Vec<Link>>>,
     /// All connections by node id, also those that were taken. The newest is last.
-    witnesses: Mutex<Vec<(i32, Witness)>>,
-    added: Notify,
+    witnesses: Mutex<BTreeMap<i32, Vec<Witness>>>,
+    added: Signals,
+    sweep: Sweep,
 }
 
 impl Reversed {
     /// Keeps a connection until it is needed or closed.
     pub(super) fn add(&self, link: Link) {
-        let mut witnesses = self.witnesses.lock();
-        witnesses.retain(|(_, witness)| witness.has_link());
-        witnesses.push((link.welcome.node.id, link.witness()));
-        drop(witnesses);
+        if self.sweep.is_due(Instant::now()) {
+            self.remove_closed();
+        }
+        let node = link.welcome.node;
+        self.witnesses.lock().entry(node.id).or_default().push(link.witness());
 
         let mut unused = self.unused.lock();
-        unused.retain(|_, links| {
-            links.retain_mut(Link::is_idle);
-            !links.is_empty()
-        });
-        let links = unused.entry(link.welcome.node).or_default();
+        let links = unused.entry(node).or_default();
+        links.retain_mut(Link::is_idle);
         if links.len() == UNUSED_PER_NODE {
             links.remove(0);
         }
         links.push(link);
         drop(unused);
-        self.added.notify_waiters();
+        self.added.of(node.id).notify_waiters();
+    }
+
+    fn remove_closed(&self) {
+        self.unused.lock().retain(|_, links| {
+            links.retain_mut(Link::is_idle);
+            !links.is_empty()
+        });
+        self.witnesses.lock().retain(|_, witnesses| {
+            witnesses.retain(Witness::has_link);
+            !witnesses.is_empty()
+        });
     }
 
     /// Waits for a connection to `node`. Cancel-safe.
     pub(super) async fn take(&self, peers: &Peers, node: NodeId) -> Link {
         loop {
             // Before the look, so that none is missed.
-            let added = self.added.notified();
+            let added = self.added.of(node.id).notified();
             if let Some(link) = self.newest(peers, node) {
                 return link;
             }
@@ -83,9 +94,9 @@ impl Reversed {
 
     /// Whether a connection of the node is open, used or not. A node has no unused one while it opens the next. Cancel-safe.
     pub(crate) async fn has(&self, node_id: i32) -> bool {
-        let witnesses = self.witnesses.lock().clone();
-        for (id, witness) in witnesses.into_iter().rev() {
-            if id == node_id && witness.is_open().await {
+        let witnesses = self.witnesses.lock().get(&node_id).cloned().unwrap_or_default();
+        for witness in witnesses.into_iter().rev() {
+            if witness.is_open().await {
                 return true;
             }
         }
@@ -100,9 +111,9 @@ impl Reversed {
 
     /// The newest connection to `node`. An id without a directory stands for any disk.
     pub(super) fn newest(&self, peers: &Peers, node: NodeId) -> Option<Link> {
-        let is_meant = |disk: &NodeId| *disk == node || (disk.id == node.id && node.directory_id.is_nil());
         let mut unused = self.unused.lock();
-        unused.iter_mut().filter(|(disk, _)| is_meant(disk)).find_map(|(_, links)| {
+        let last = if node.directory_id.is_nil() { NodeId { directory_id: Uuid::max(), ..node } } else { node };
+        unused.range_mut(node..=last).find_map(|(_, links)| {
             links.retain_mut(|link| link.is_usable(peers));
             links.pop()
         })

@@ -259,7 +259,7 @@ async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) 
     }
     let last_membership = StoredMembershipOf::<TypeConfig>::new(snapshot.membership_at.map(to_raft_id), membership);
     let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(to_raft_id(last)), last_membership };
-    let snapshot = SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot };
+    let snapshot = SnapshotOf::<TypeConfig, Arc<Snapshot>> { meta, snapshot: Arc::new(snapshot) };
     let installed = node.raft.install_full_snapshot(to_raft_vote(vote), snapshot).await;
     installed.map_or_else(refused, |response| Answer::Snapshot { vote: from_raft_vote(&response.vote) })
 }

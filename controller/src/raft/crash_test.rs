@@ -132,7 +132,7 @@ impl Cluster {
         self.commit(self.log.len()).await;
     }
 
-    async fn snapshot(&mut self) -> SnapshotOf<TypeConfig, Snapshot> {
+    async fn snapshot(&mut self) -> SnapshotOf<TypeConfig, Arc<Snapshot>> {
         self.state_machine.get_snapshot_builder().await.build_snapshot().await.unwrap()
     }
 }

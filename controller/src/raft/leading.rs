@@ -32,11 +32,14 @@ impl RaftNode {
         }
     }
 
-    /// A member that does not answer gets heartbeats more often, so that it finds the leader soon when it is back.
+    /// A controller that does not answer gets heartbeats more often, so that it finds the leader soon when it is back. A broker
+    /// needs none of these: its heartbeat waits for the connection that it opens.
     fn heartbeat_interval(&self) -> Duration {
-        let (members, _) = self.members();
-        let is_calm = self.living_others().len() + 1 >= members.voters.len() + members.observers.len()
-            && self.published.image().features.has_patient_voters();
+        let ((members, _), living) = (self.members(), self.living_others());
+        let controllers = members.observers.iter().filter(|node| self.peers.address(node.id).is_some());
+        let is_calm =
+            members.voters.iter().chain(controllers).all(|node| *node == self.member || living.contains(node))
+                && self.published.image().features.has_patient_voters();
         if is_calm { self.peers.timers.calm_interval() } else { HEARTBEAT_INTERVAL }
     }
 
@@ -83,7 +86,7 @@ impl RaftNode {
     }
 
     /// The other members that answer this node, their leader.
-    pub(crate) fn living_others(&self) -> Vec<NodeId> {
+    pub(crate) fn living_others(&self) -> BTreeSet<NodeId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let heard = metrics.heartbeat.iter().flatten().filter(|(node, _)| **node != self.member);

@@ -1,4 +1,4 @@
-//! Who takes part in the quorum: the leader takes nodes in, one after the other, and keeps the voters as they should be.
+//! Who takes part in the quorum: the leader takes nodes in, and keeps the voters as they should be.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -23,7 +23,7 @@ impl RaftNode {
     /// Takes a node into the quorum, in the place of the member with its `node.id`. A fixed voter with a new disk is answered when it votes. Any other
     /// node begins as an observer.
     pub(crate) async fn admit(&self, newcomer: NodeId, role: Role) -> Answer {
-        let _one_at_a_time = self.admitting.lock().await;
+        let mut one_at_a_time = self.admitting.lock().await;
         let watch = self.watch();
         if watch.led_term().is_none() {
             return Answer::NotLeader { leader: watch.leader() };
@@ -66,12 +66,36 @@ impl RaftNode {
             self.note_unregistered(newcomer.id, false).await
         } else {
             tracing::info!("Node {} observes the metadata quorum", newcomer.id);
-            let added = self.raft.add_learner(newcomer, BasicNode::default(), false).await;
-            added.map(drop).map_err(|error| error.to_string())
+            self.admitted.lock().insert(newcomer.id, newcomer);
+            // The lock is fair, so all newcomers that wait for it join this change.
+            drop(one_at_a_time);
+            one_at_a_time = self.admitting.lock().await;
+            self.add_observers(newcomer).await
         };
+        let _one_at_a_time = one_at_a_time;
         match taken_in {
             Ok(()) => self.forget_observers(newcomer).await.map_or_else(Answer::Refused, |()| Answer::Joined),
             Err(reason) => Answer::Refused(reason),
+        }
+    }
+
+    /// Adds all admitted observers with one entry, unless another caller has. Each such entry lists all members, and goes to all.
+    async fn add_observers(&self, newcomer: NodeId) -> Result<(), String> {
+        let admitted = std::mem::take(&mut *self.admitted.lock());
+        if !admitted.is_empty() {
+            let nodes = admitted.into_values().map(|node| (node, BasicNode::default())).collect();
+            self.raft
+                .change_membership(ChangeMembers::AddNodes(nodes), true)
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        let is_member = self.raft.with_raft_state(move |state| {
+            state.membership_state.committed().membership().get_node(&newcomer).is_some()
+        });
+        if is_member.await.unwrap_or(false) {
+            Ok(())
+        } else {
+            Err("the change of the members was not completed".to_owned())
         }
     }
 

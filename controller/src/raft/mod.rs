@@ -111,6 +111,8 @@ pub(crate) struct RaftNode {
     pub(crate) peers: Arc<Peers>,
     /// One newcomer after the other.
     pub(crate) admitting: Arc<Mutex<()>>,
+    /// The new observers that the next change of the members adds, by their `node.id`.
+    pub(crate) admitted: Arc<parking_lot::Mutex<BTreeMap<i32, NodeId>>>,
     pub(crate) catching_up: Arc<CatchingUp>,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) leader_heard: Arc<LeaderHeard>,
@@ -179,6 +181,7 @@ impl RaftNode {
             published,
             peers,
             admitting: Arc::default(),
+            admitted: Arc::default(),
             catching_up,
             snapshots: store,
             leader_heard: Arc::default(),
@@ -471,7 +474,7 @@ async fn recorded_members(
     });
     let recorded = match in_log {
         Some(bytes) => Some(bytes),
-        None => store.read().await.map_err(failed)?.map(|snapshot| snapshot.membership),
+        None => store.read().await.map_err(failed)?.map(|snapshot| snapshot.membership.clone()),
     };
     recorded.map(|bytes| decode_membership(&bytes)).transpose().map_err(failed)
 }

@@ -2,6 +2,7 @@
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use openraft::{
     BasicNode, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -12,7 +13,7 @@ use openraft::{
     },
     type_config::alias::{SnapshotOf, VoteOf},
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::{
     log::{
@@ -47,7 +48,12 @@ pub(crate) struct Peer {
     peers: Arc<Peers>,
     node: NodeId,
     link: Option<Link>,
+    /// The last heartbeat that the peer has accepted, and when it was sent.
+    told: Option<(Heartbeat, Instant)>,
 }
+
+/// The leader's vote, the last entry of the peer, and the last committed one.
+type Heartbeat = (Vote, Option<LogId>, Option<LogId>);
 
 impl Peer {
     async fn call(&mut self, request: Request, timeout: Duration) -> Result<Answer, Unreachable<TypeConfig>> {
@@ -110,6 +116,13 @@ impl Peer {
         APPEND_SILENCE.max(self.peers.timers.lease) + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64)
     }
 
+    /// Whether an observer has just accepted the same heartbeat. Raft sends one to all members whenever it must hear the voters.
+    fn has_heard(&self, heartbeat: Heartbeat) -> bool {
+        let is_recent = |sent: Instant| sent.elapsed() < self.peers.timers.calm_interval() * 3 / 4;
+        self.told.is_some_and(|(told, sent)| told == heartbeat && is_recent(sent))
+            && self.peers.observers.contains(self.node)
+    }
+
     /// Whether there is a connection for the next call.
     async fn connect(&mut self) -> bool {
         self.link = self.open(APPEND_SILENCE).await.ok();
@@ -117,7 +130,7 @@ impl Peer {
     }
 
     /// After each error Raft reads the snapshot from the disk again, so the error of an absent peer waits for its return.
-    async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot) -> Result<Answer, Unreachable<TypeConfig>> {
+    async fn send_snapshot(&mut self, vote: Vote, snapshot: Arc<Snapshot>) -> Result<Answer, Unreachable<TypeConfig>> {
         if self.link.is_none() && !self.connect().await {
             drop(snapshot);
             while !self.connect().await {
@@ -126,10 +139,12 @@ impl Peer {
             return Err(self.unreachable("it has returned, and gets the newest snapshot"));
         }
 
+        let peers = Arc::clone(&self.peers);
+        let turn = peers.observers.turn(self.node, snapshot.records.iter().map(Bytes::len).sum()).await;
         let (last, file) = (snapshot.last, snapshot.encode());
         drop(snapshot);
         let bytes = file.len();
-        let answer = self.call(Request::Snapshot { vote, last, file }, self.silence_for(bytes)).await;
+        let answer = turn.spend(self.call(Request::Snapshot { vote, last, file }, self.silence_for(bytes))).await;
         if let Err(error) = &answer
             && self.peers.is_news(self.node.id, "snapshot")
         {
@@ -175,12 +190,12 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: NodeId, _node: &BasicNode) -> Peer {
-        Peer { peers: Arc::clone(&self.0), node: target, link: None }
+        Peer { peers: Arc::clone(&self.0), node: target, link: None, told: None }
     }
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
-    type SnapshotData = Snapshot;
+    type SnapshotData = Arc<Snapshot>;
 
     async fn append_entries(
         &mut self,
@@ -195,8 +210,20 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
         let patience = if entries.is_empty() { option.hard_ttl() } else { self.silence_for(bytes) };
-        match self.call(Request::Append { vote, previous, committed, entries }, patience).await? {
+        let (heartbeat, sent) = (entries.is_empty().then_some((vote, previous, committed)), Instant::now());
+        if heartbeat.is_some_and(|heartbeat| self.has_heard(heartbeat)) {
+            return Err(self.unreachable("it has just had this heartbeat").into());
+        }
+
+        let peers = Arc::clone(&self.peers);
+        // An absent observer must not take a turn.
+        if peers.observers.needs_turn(self.node, bytes) && self.link.is_none() && !self.connect().await {
+            return Err(self.unreachable("it is not connected").into());
+        }
+        let turn = peers.observers.turn(self.node, bytes).await;
+        match turn.spend(self.call(Request::Append { vote, previous, committed, entries }, patience)).await? {
             Answer::Append(Appended::All) => {
+                self.told = heartbeat.map(|heartbeat| (heartbeat, sent));
                 self.acknowledged(vote.term, last, committed);
                 Ok(AppendEntriesResponse::Success)
             }
@@ -235,7 +262,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<TypeConfig>,
-        snapshot: SnapshotOf<TypeConfig, Snapshot>,
+        snapshot: SnapshotOf<TypeConfig, Arc<Snapshot>>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -27,8 +27,9 @@ pub(crate) fn notes(membership: &Membership<NodeId, BasicNode>) -> BTreeMap<Node
     membership.nodes().map(|(node, info)| (*node, MemberNote::parse(&info.addr))).collect()
 }
 
-/// Learns where the members of a dynamic quorum listen. The log has no addresses of a static one.
+/// Learns who observes, and where the members of a dynamic quorum listen. The log has no addresses of a static one.
 pub(crate) fn learn_addresses(peers: &Peers, membership: &Membership<NodeId, BasicNode>) {
+    peers.observers.set(membership.learner_ids());
     let notes = notes(membership);
     peers.learn_addresses(notes.iter().map(|(node, note)| (node.id, &note.endpoints)));
     if notes.values().any(|note| note.directory_id.is_some()) {

@@ -6,7 +6,7 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
 };
 
 use bytes::Bytes;
@@ -53,6 +53,8 @@ pub(crate) struct SnapshotStore {
     /// The last entry of the newest snapshot. Disk jobs run in any order, so each job holds this lock while it reads or
     /// replaces snapshot files. Only disk threads take it.
     newest: Arc<Mutex<Option<LogId>>>,
+    /// The snapshot that is being sent. Hundreds of brokers may need it at once.
+    in_memory: Arc<parking_lot::Mutex<Weak<Snapshot>>>,
 }
 
 impl SnapshotStore {
@@ -63,12 +65,12 @@ impl SnapshotStore {
         log_dir: usize,
     ) -> Result<Self, MetadataLogError> {
         let newest = Arc::new(Mutex::new(snapshot::recover(disk.as_ref(), &dir)?));
-        Ok(Self { disk, dir, threads, log_dir, newest })
+        Ok(Self { disk, dir, threads, log_dir, newest, in_memory: Arc::default() })
     }
 
     /// Writes the snapshot that `make` returns, unless the stored one is as new or newer: the leader's snapshot may be
     /// installed while an older image is still being encoded.
-    async fn write(&self, make: impl FnOnce() -> Snapshot + Send + 'static) -> io::Result<Snapshot> {
+    async fn write(&self, make: impl FnOnce() -> Arc<Snapshot> + Send + 'static) -> io::Result<Arc<Snapshot>> {
         self.run(move |disk, dir, newest| {
             let snapshot = make();
             let mut newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
@@ -106,10 +108,18 @@ impl SnapshotStore {
         self.run(|_, _, newest| Ok(*newest.lock().unwrap_or_else(PoisonError::into_inner))).await
     }
 
-    pub(crate) async fn read(&self) -> io::Result<Option<Snapshot>> {
+    pub(crate) async fn read(&self) -> io::Result<Option<Arc<Snapshot>>> {
+        let in_memory = Arc::clone(&self.in_memory);
         self.run(move |disk, dir, newest| {
             let newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
-            newest.map(|last| snapshot::read(disk, dir, last)).transpose()
+            let Some(last) = *newest else { return Ok(None) };
+            let mut in_memory = in_memory.lock();
+            let snapshot = match in_memory.upgrade().filter(|snapshot| snapshot.last == last) {
+                Some(snapshot) => snapshot,
+                None => Arc::new(snapshot::read(disk, dir, last)?),
+            };
+            *in_memory = Arc::downgrade(&snapshot);
+            Ok(Some(snapshot))
         })
         .await
     }
@@ -161,7 +171,7 @@ impl StateMachine {
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
-    type SnapshotData = Snapshot;
+    type SnapshotData = Arc<Snapshot>;
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<TypeConfig>>, StoredMembershipOf<TypeConfig>)> {
@@ -201,7 +211,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<TypeConfig>, snapshot: Snapshot) -> io::Result<()> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<TypeConfig>, snapshot: Arc<Snapshot>) -> io::Result<()> {
         let last = snapshot.last;
         let image = image_of(&snapshot).map_err(io::Error::other)?;
         check_level(&image)?;
@@ -214,7 +224,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, Snapshot>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, Arc<Snapshot>>>> {
         let newest = self.store.read().await?;
         newest
             .map(|snapshot| {
@@ -223,7 +233,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     StoredMembershipOf::<TypeConfig>::new(snapshot.membership_at.map(to_raft_id), membership);
                 let meta =
                     SnapshotMetaOf::<TypeConfig> { last_log_id: Some(to_raft_id(snapshot.last)), last_membership };
-                Ok(SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot })
+                Ok(SnapshotOf::<TypeConfig, Arc<Snapshot>> { meta, snapshot })
             })
             .transpose()
     }
@@ -238,26 +248,27 @@ pub(crate) struct SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = Snapshot;
+    type SnapshotData = Arc<Snapshot>;
 
-    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, Snapshot>> {
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, Arc<Snapshot>>> {
         let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: self.applied, last_membership: self.membership.clone() };
         let membership = encode_membership(self.membership.membership())?;
         let membership_at = self.membership.log_id().map(from_raft_id);
         let image = Arc::clone(&self.image);
         // Of a snapshot up to no entry openraft keeps nothing.
-        let nothing = SnapshotOf::<TypeConfig, Snapshot> {
+        let nothing = SnapshotOf::<TypeConfig, Arc<Snapshot>> {
             meta: SnapshotMetaOf::<TypeConfig> { last_log_id: None, ..meta.clone() },
-            snapshot: Snapshot {
+            snapshot: Arc::new(Snapshot {
                 last: LogId { term: 0, index: 0 },
                 membership: membership.clone(),
                 membership_at,
                 offset: image.offset,
                 records: Vec::new(),
-            },
+            }),
         };
         let Some(last) = self.applied.map(from_raft_id) else { return Ok(nothing) };
-        let snapshot = match self.store.write(move || snapshot_of(&image, last, membership, membership_at)).await {
+        let snapshot = match self.store.write(move || snapshot_of(&image, last, membership, membership_at).into()).await
+        {
             // The log has all that would be in it.
             Err(error) if is_full(&error) => {
                 tracing::warn!("No room for a snapshot of the metadata; it is tried again later: {error}");
@@ -266,7 +277,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             written => written?,
         };
         tracing::info!("Snapshot of the metadata at offset {} written", self.image.offset);
-        Ok(SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot })
+        Ok(SnapshotOf::<TypeConfig, Arc<Snapshot>> { meta, snapshot })
     }
 }
 
@@ -323,12 +334,12 @@ mod tests {
     use super::*;
 
     /// The metadata up to an entry, as the leader sends it.
-    fn snapshot(index: u64) -> (SnapshotMetaOf<TypeConfig>, Snapshot) {
+    fn snapshot(index: u64) -> (SnapshotMetaOf<TypeConfig>, Arc<Snapshot>) {
         let (last, membership) = (LogId { term: 1, index }, Membership::default());
         let encoded = encode_membership(&membership).unwrap();
         let last_membership = StoredMembershipOf::<TypeConfig>::new(None, membership);
         let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(to_raft_id(last)), last_membership };
-        (meta, snapshot_of(&MetadataImage::empty(), last, encoded, None))
+        (meta, snapshot_of(&MetadataImage::empty(), last, encoded, None).into())
     }
 
     /// 4,096 large records exceeded the size of a frame, which ended the node at each start.
@@ -384,7 +395,7 @@ mod tests {
         assert!(store.receive(&sent).await);
         disk.fail_after(0, Fault::Full);
         let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
-        StateMachine::new(published, store).install_snapshot(&meta, sent.clone()).await.unwrap();
+        StateMachine::new(published, store).install_snapshot(&meta, Arc::clone(&sent)).await.unwrap();
         assert_eq!(open().read().await.unwrap(), Some(sent));
     }
 
