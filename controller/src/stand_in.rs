@@ -53,14 +53,14 @@ const TRY_AGAIN: Duration = Duration::from_millis(100);
 pub struct Heard {
     /// The term of the active controller.
     pub term: u64,
-    /// That controller.
+    /// The first term that it has heard of.
+    pub first_term: u64,
+    /// The active controller.
     pub leader: Option<NodeId>,
     /// The number of entries in its metadata log.
     pub entries: u64,
     /// Whether the last answer to a heartbeat of this start has said that it is unfenced.
     pub is_unfenced: bool,
-    /// How many snapshots it has received.
-    pub snapshots: u32,
     broker_epoch: Option<i64>,
 }
 
@@ -159,6 +159,9 @@ impl StandIn {
     fn follow(&self, vote: Vote, previous: Option<LogId>, last: Option<LogId>) -> bool {
         let count = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
         let mut heard = self.heard.lock();
+        if heard.leader.is_none() {
+            heard.first_term = vote.term;
+        }
         if vote.term >= heard.term {
             (heard.term, heard.leader) = (vote.term, Some(vote.node));
         }
@@ -187,7 +190,6 @@ impl Answering for StandIn {
             }
             Request::Snapshot { vote, last, .. } => {
                 self.follow(vote, None, Some(last));
-                self.heard.lock().snapshots += 1;
                 Answer::Snapshot { vote }
             }
             Request::Reach { .. } => Answer::Reached,

@@ -3,6 +3,9 @@
 //! A follower counts as caught up at the time of a fetch in two cases: it asks for the leader's log end, or it asks for at
 //! least what was the log end at its fetch before. Without the second rule a follower that keeps pace under constant load,
 //! always one batch behind, would leave the in-sync set. Source: `kafka.cluster.Replica.updateFetchStateOrThrow`.
+//!
+//! In a stream, a follower reports many times in a round trip, and is always several reports behind. So the leader also keeps an
+//! earlier log end until the follower has reached it.
 
 use std::ops::Range;
 
@@ -41,9 +44,21 @@ pub(crate) struct RemoteReplica {
     /// Its log start and log end by its last fetch, also if that was refused.
     pub(crate) offsets: Option<(Offset, Offset)>,
     pub(crate) last_caught_up_ms: Timestamp,
-    last_fetch_ms: Timestamp,
     /// The leader's log end at that fetch.
-    leader_end_offset: Offset,
+    last: Goal,
+    /// The one at the first fetch after the follower had reached the goal before.
+    earlier: Goal,
+}
+
+/// A follower that reaches this offset has all that the leader had at this time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Goal {
+    offset: Offset,
+    time_ms: Timestamp,
+}
+
+impl Goal {
+    const NONE: Self = Self { offset: -1, time_ms: Timestamp::MIN };
 }
 
 impl RemoteReplica {
@@ -56,23 +71,28 @@ impl RemoteReplica {
             cleaned: 0,
             offsets: None,
             last_caught_up_ms: if is_in_sync { now } else { Timestamp::MIN },
-            last_fetch_ms: Timestamp::MIN,
-            leader_end_offset: -1,
+            last: Goal::NONE,
+            earlier: Goal::NONE,
         }
     }
 
     pub(crate) fn on_fetch(&mut self, fetch: &FollowerFetch, leader_end_offset: Offset, now: Timestamp) {
-        if fetch.fetch_offset >= leader_end_offset {
-            self.last_caught_up_ms = self.last_caught_up_ms.max(now);
-        } else if fetch.fetch_offset >= self.leader_end_offset && self.broker_epoch == fetch.broker_epoch {
-            self.last_caught_up_ms = self.last_caught_up_ms.max(self.last_fetch_ms);
+        if self.broker_epoch != fetch.broker_epoch {
+            (self.last, self.earlier) = (Goal::NONE, Goal::NONE);
         }
+        let present = Goal { offset: leader_end_offset, time_ms: now };
+        for goal in [present, self.last, self.earlier].into_iter().filter(|goal| fetch.fetch_offset >= goal.offset) {
+            self.last_caught_up_ms = self.last_caught_up_ms.max(goal.time_ms);
+        }
+        self.last = present;
+        if fetch.fetch_offset >= self.earlier.offset {
+            self.earlier = present;
+        }
+
         self.broker_epoch = fetch.broker_epoch;
         self.log_start_offset = fetch.log_start_offset;
         self.log_end_offset = fetch.fetch_offset;
         self.cleaned = fetch.cleaned;
-        self.leader_end_offset = leader_end_offset;
-        self.last_fetch_ms = now;
     }
 
     /// The leader's log grows beyond `end_before`. Who had everything had it until now, also if it last fetched long ago: it
@@ -113,6 +133,18 @@ mod tests {
             end += 10;
             replica.on_fetch(&fetch(end - 10), end, now);
             assert!(replica.is_caught_up(end, now, 1_000), "at {now}");
+        }
+    }
+
+    /// Under a steady load such a follower left the ISR, and a new one never joined it.
+    #[test]
+    fn a_follower_whose_reports_are_a_round_trip_old_keeps_pace_and_a_slower_one_does_not() {
+        for (records_per_ms, keeps_pace) in [(2, true), (1, false)] {
+            let mut replica = RemoteReplica::new(true, 0);
+            for now in (100..=10_000).step_by(10) {
+                replica.on_fetch(&fetch((now - 100) * records_per_ms), now * 2, now);
+            }
+            assert_eq!(replica.is_caught_up(20_000, 10_000, 250), keeps_pace);
         }
     }
 

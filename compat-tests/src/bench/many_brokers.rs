@@ -173,7 +173,7 @@ pub(super) fn controllers_alone(growth: &mut Growth<'_>) -> Outcome {
     let record = |growth: &mut Growth<'_>, name, unit, value| growth.record(name, unit, &[("W55", vec![value])]);
 
     record(growth, "all join a new cluster", "s", timed(|| crowd.start())?);
-    let first_term = crowd.members[0].heard().term;
+    let first_term = crowd.heard().map(|heard| heard.first_term).min().unwrap_or(0);
     let mut topics = 0..count * PARTITIONS_PER_STAND_IN / LARGE_TOPIC;
     let fill = || topics.try_for_each(|index| crowd.create_topic(&format!("large-{index}"), LARGE_TOPIC));
     record(growth, "all partitions are created", "s", timed(fill)?);

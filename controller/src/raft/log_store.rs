@@ -32,12 +32,15 @@ use crate::{
 
 /// Entries of this size together are enough for one message to a follower.
 const MESSAGE_BYTES: usize = 1 << 20;
+const DECODED_MAX: usize = 32;
 
 /// The log store; also its own reader.
 #[derive(Clone)]
 pub(crate) struct RaftLog {
     pub(super) view: Arc<Mutex<View>>,
     queue: LogQueue,
+    /// The newest entries that list the members, by their index. Each is read for every member, and decoding it takes long.
+    decoded: Arc<parking_lot::Mutex<BTreeMap<u64, EntryOf<TypeConfig>>>>,
 }
 
 impl Debug for RaftLog {
@@ -48,7 +51,7 @@ impl Debug for RaftLog {
 
 impl RaftLog {
     pub(crate) fn new(view: View, queue: LogQueue) -> Self {
-        Self { view: Arc::new(Mutex::new(view)), queue }
+        Self { view: Arc::new(Mutex::new(view)), queue, decoded: Arc::default() }
     }
 
     /// Whether the log lives on its reserve: nothing may make it longer that need not.
@@ -100,6 +103,27 @@ impl RaftLog {
         self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn decode(&self, entry: Entry) -> io::Result<EntryOf<TypeConfig>> {
+        let (id, Payload::Membership(_)) = (entry.id, &entry.payload) else { return to_raft_entry(entry) };
+        let mut decoded = self.decoded.lock();
+        if let Some(known) = decoded.get(&id.index).filter(|known| from_raft_id(known.log_id) == id) {
+            return Ok(known.clone());
+        }
+        let entry = to_raft_entry(entry)?;
+        decoded.insert(id.index, entry.clone());
+        if decoded.len() > DECODED_MAX {
+            decoded.pop_first();
+        }
+        Ok(entry)
+    }
+
+    /// An entry that Raft has read from this log, without encoding it again.
+    pub(super) fn encode(&self, entry: EntryOf<TypeConfig>) -> io::Result<Entry> {
+        let id = from_raft_id(entry.log_id);
+        let stored = within(&self.view().entries, &(id.index..=id.index)).find(|stored| stored.id == id).cloned();
+        stored.map_or_else(|| from_raft_entry(entry), Ok)
+    }
+
     /// Shows frames to readers at once; the disk follows.
     fn show(&self, frames: &[Frame]) -> io::Result<()> {
         let mut view = self.view();
@@ -128,7 +152,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
             })
             .cloned()
             .collect();
-        entries.into_iter().map(to_raft_entry).collect()
+        entries.into_iter().map(|entry| self.decode(entry)).collect()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {

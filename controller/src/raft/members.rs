@@ -18,6 +18,9 @@ use crate::{
 const CATCH_UP: Duration = Duration::from_mins(1);
 /// Time between two looks at the voters.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// Beside so many observers, a new one waits a while for others that start with it.
+const MANY_OBSERVERS: usize = 20;
+const GATHER: Duration = Duration::from_millis(500);
 
 impl RaftNode {
     /// Takes a node into the quorum, in the place of the member with its `node.id`. A fixed voter with a new disk is answered when it votes. Any other
@@ -69,6 +72,9 @@ impl RaftNode {
             self.admitted.lock().insert(newcomer.id, newcomer);
             // The lock is fair, so all newcomers that wait for it join this change.
             drop(one_at_a_time);
+            if members.observers.len() >= MANY_OBSERVERS {
+                tokio::time::sleep(GATHER).await;
+            }
             one_at_a_time = self.admitting.lock().await;
             self.add_observers(newcomer).await
         };

@@ -163,7 +163,7 @@ impl RaftNode {
 
         let raft_config =
             raft_config(config, peers.timers).validate().map_err(|error| OpenError::Raft(error.to_string()))?;
-        let network = Network(Arc::clone(&peers));
+        let network = Network(Arc::clone(&peers), log.clone());
         let raft = Raft::build(member, Arc::new(raft_config), network, log.clone(), state_machine)
             .await
             .map_err(|error| OpenError::Raft(error.to_string()))?;

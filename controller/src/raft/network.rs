@@ -29,7 +29,7 @@ use crate::{
     },
     raft::{
         TypeConfig,
-        log_store::{from_raft_entry, from_raft_id, from_raft_vote, to_raft_id, to_raft_vote},
+        log_store::{RaftLog, from_raft_id, from_raft_vote, to_raft_id, to_raft_vote},
     },
 };
 
@@ -41,11 +41,12 @@ const BYTES_PER_SECOND: usize = 100_000;
 const TRY_AGAIN: Duration = Duration::from_millis(200);
 
 /// Makes clients of peers.
-pub(crate) struct Network(pub(crate) Arc<Peers>);
+pub(crate) struct Network(pub(crate) Arc<Peers>, pub(crate) RaftLog);
 
 /// A client of one peer. It connects when it has something to say, and again after an error.
 pub(crate) struct Peer {
     peers: Arc<Peers>,
+    log: RaftLog,
     node: NodeId,
     link: Option<Link>,
     /// The last heartbeat that the peer has accepted, and when it was sent.
@@ -190,7 +191,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: NodeId, _node: &BasicNode) -> Peer {
-        Peer { peers: Arc::clone(&self.0), node: target, link: None, told: None }
+        Peer { peers: Arc::clone(&self.0), log: self.1.clone(), node: target, link: None, told: None }
     }
 }
 
@@ -205,7 +206,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let (previous, committed) = (request.prev_log_id.map(from_raft_id), request.leader_commit.map(from_raft_id));
         let last = request.entries.last().map(|entry| from_raft_id(entry.log_id)).or(previous);
         let vote = from_raft_vote(&request.vote);
-        let entries = request.entries.into_iter().map(from_raft_entry).collect::<io::Result<Vec<_>>>();
+        let entries = request.entries.into_iter().map(|entry| self.log.encode(entry)).collect::<io::Result<Vec<_>>>();
         let entries = entries.map_err(|error| self.unreachable(&error.to_string()))?;
 
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();

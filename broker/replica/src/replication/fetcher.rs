@@ -18,7 +18,7 @@ use milena_storage::planted::{self, Bug};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{self, Answer, Asked, Limits, Row, Session};
-use super::questions::{MayStream, Questions};
+use super::questions::Questions;
 use super::throttled::Throttled;
 use super::window::Window;
 use crate::brokers::Brokers;
@@ -146,8 +146,8 @@ impl Fetcher {
         Duration::from_millis(self.node.settings().replica_fetch_backoff_ms.max(1) as u64)
     }
 
-    /// Fetches until the connection fails. Returns `Ok` when the SASL session needs a new connection, or when rows in flight
-    /// could be taken for answers to later fetches.
+    /// Fetches until the connection fails. Returns `Ok` when the SASL session or the throttle needs a new connection, or when rows
+    /// in flight could be taken for answers to later fetches.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.ask_all();
         let (mut refused, mut throttled) = (Refused::default(), Throttled::default());
@@ -167,7 +167,9 @@ impl Fetcher {
                     // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.ask([key]);
                 }
-                self.ask_for_due(&mut connection, &mut throttled, &refused, std::mem::take(&mut again)).await?;
+                if !self.ask_for_due(&mut connection, &mut throttled, &refused, std::mem::take(&mut again)).await? {
+                    return Ok(());
+                }
             }
             let may_ask = connection.window.has_room();
             tokio::select! {
@@ -222,7 +224,9 @@ impl Fetcher {
                 bytes += row.record_bytes();
                 continues_stream |= row.next.is_some();
             } else {
-                asked.give_up_stream(&row.key);
+                if asked.has_stream(&row.key) {
+                    asked.remove(&row.key);
+                }
                 refused.add(row.key, self.backoff(), Instant::now());
             }
         }
@@ -231,13 +235,14 @@ impl Fetcher {
     }
 
     /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
+    /// Returns false if the connection must end: a stream has come under the throttle, and the leader would go on with it.
     async fn ask_for_due(
         &self,
         connection: &mut Connection,
         throttled: &mut Throttled,
         refused: &Refused,
         again: Vec<Arc<Partition>>,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         let reports_compaction = self.node.image().features.replicas_report_compaction();
         let (mut questions, mut has_throttled) = (Vec::new(), false);
         for partition in self.followed.take_due(again, connection.window.share(PARTITIONS_MAX)) {
@@ -251,18 +256,19 @@ impl Fetcher {
                 continue;
             }
 
-            let may_stream = if !self.is_throttled(&partition) {
+            let is_limited = self.is_limited(&partition);
+            if is_limited && connection.asked.has_stream(&question.key) {
+                return Ok(false);
+            }
+            if !is_limited || !partition.lags() {
                 throttled.remove(&question.key);
-                let is_wanted = connection.window.wants_streams() && refused.count(&question.key) == 0;
-                if is_wanted { MayStream::Open } else { MayStream::GoOn }
             } else if throttled.admits(question.key) {
                 has_throttled = true;
-                MayStream::No
             } else {
-                connection.asked.give_up_stream(&question.key);
                 continue;
-            };
-            questions.push(connection.asked.add(question, partition.weak(), may_stream));
+            }
+            let may_open = !is_limited && connection.window.wants_streams() && refused.count(&question.key) == 0;
+            questions.push(connection.asked.add(question, partition.weak(), may_open));
         }
 
         if has_throttled {
@@ -272,15 +278,13 @@ impl Fetcher {
         } else if !questions.is_empty() {
             connection.send(&questions, connection.next_limits()).await?;
         }
-        connection.keep_waiting().await
+        connection.keep_waiting().await.map(|()| true)
     }
 
-    /// Whether the follower throttle applies. A replica that is in sync or has no lag is exempt: producers may wait for it.
-    fn is_throttled(&self, partition: &Partition) -> bool {
+    /// Whether the follower throttle applies while the replica lags. One that is in sync is exempt: producers may wait for it.
+    fn is_limited(&self, partition: &Partition) -> bool {
         let ReplicaNode { replicas, replication_quotas, id, .. } = &*self.node;
-        replication_quotas.follower.is_throttled(&partition.topic_partition)
-            && partition.lags()
-            && !replicas.is_in_sync(partition, *id)
+        replication_quotas.follower.is_throttled(&partition.topic_partition) && !replicas.is_in_sync(partition, *id)
     }
 
     async fn connect(&self) -> io::Result<Connection> {

@@ -45,18 +45,18 @@ impl Questions {
         })
     }
 
-    /// Notes a fetch, and returns it as it is sent. With `may_stream` it reports on the stream that continues the log, or opens one.
-    pub(super) fn add(&mut self, question: Asked, partition: Weak<Partition>, may_stream: MayStream) -> Asked {
+    /// Notes a fetch, and returns it as it is sent. It reports on the stream that continues the log. Without one it may open one.
+    pub(super) fn add(&mut self, question: Asked, partition: Weak<Partition>, may_open: bool) -> Asked {
         let position = question.fetch.position();
         let open = self.open.get(&question.key).filter(|open| open.ahead == Some(position));
         let running = open.filter(|open| open.asked.has_readers >= question.has_readers);
-        let stream = match (may_stream, running.and_then(|open| open.asked.stream.id())) {
-            (MayStream::GoOn | MayStream::Open, Some(id)) => Stream::Reports(id),
-            (MayStream::Open, None) => {
+        let stream = match running.and_then(|open| open.asked.stream.id()) {
+            Some(id) => Stream::Reports(id),
+            None if may_open => {
                 self.last_stream = self.last_stream.wrapping_add(1);
                 Stream::Opens(self.last_stream)
             }
-            _ => Stream::None,
+            None => Stream::None,
         };
         let (asked, ahead) = (Asked { stream, ..question }, matches!(stream, Stream::Reports(_)).then_some(position));
         self.open.insert(question.key, Open { asked, partition, ahead });
@@ -67,11 +67,9 @@ impl Questions {
         self.open.remove(key);
     }
 
-    /// Drops the further rows of the partition's stream, if it has one.
-    pub(super) fn give_up_stream(&mut self, key: &Key) {
-        if self.open.get(key).is_some_and(|open| open.ahead.is_some()) {
-            self.open.remove(key);
-        }
+    /// Whether the leader sends ahead for this partition.
+    pub(super) fn has_stream(&self, key: &Key) -> bool {
+        self.open.get(key).is_some_and(|open| open.ahead.is_some())
     }
 
     /// The partition of a row, and the position that the row was read for. `None` if it answers an earlier fetch: the answer to the
@@ -94,15 +92,6 @@ impl Questions {
         let stays = row.keeps_waiting || row.next.is_some();
         Some((if stays { Weak::clone(&open.partition) } else { entry.remove().partition }, read_for))
     }
-}
-
-/// Whether a partition may have a stream.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum MayStream {
-    No,
-    /// Only one that is open.
-    GoOn,
-    Open,
 }
 
 #[cfg(test)]
@@ -131,7 +120,7 @@ mod tests {
 
     fn asked() -> Questions {
         let mut questions = Questions::default();
-        questions.add(at(30), Weak::new(), MayStream::No);
+        questions.add(at(30), Weak::new(), false);
         questions
     }
 
@@ -173,17 +162,17 @@ mod tests {
         answered(questions, &Row { next, ..row(at(from).fetch.position()) }).is_some()
     }
 
-    fn ask(questions: &mut Questions, question: Asked, may_stream: MayStream) -> Stream {
-        questions.add(question, Weak::new(), may_stream).stream
+    fn ask(questions: &mut Questions, question: Asked, may_open: bool) -> Stream {
+        questions.add(question, Weak::new(), may_open).stream
     }
 
     #[test]
     fn a_stream_goes_on_from_row_to_row_until_one_names_no_next() {
         let questions = &mut Questions::default();
-        assert_eq!(ask(questions, at(30), MayStream::GoOn), Stream::None);
-        assert_eq!(ask(questions, at(30), MayStream::Open), Stream::Opens(1));
+        assert_eq!(ask(questions, at(30), false), Stream::None);
+        assert_eq!(ask(questions, at(30), true), Stream::Opens(1));
         assert!(takes(questions, 1, 30, 40) && !takes(questions, 1, 30, 40) && takes(questions, 1, 40, 50));
-        assert_eq!(ask(questions, at(50), MayStream::GoOn), Stream::Reports(1));
+        assert_eq!(ask(questions, at(50), false), Stream::Reports(1));
         assert!(questions.has(&at(50)));
         assert!(answered(questions, &row(at(50).fetch.position())).is_some() && questions.is_empty());
     }
@@ -191,9 +180,9 @@ mod tests {
     #[test]
     fn a_log_that_does_not_end_where_the_stream_goes_on_is_asked_for_again() {
         let questions = &mut Questions::default();
-        ask(questions, at(30), MayStream::Open);
+        ask(questions, at(30), true);
         assert!(takes(questions, 1, 30, 40) && !questions.has(&at(30)));
-        assert_eq!(ask(questions, at(30), MayStream::Open), Stream::Opens(2));
+        assert_eq!(ask(questions, at(30), true), Stream::Opens(2));
         assert!(!takes(questions, 1, 40, 50) && takes(questions, 2, 30, 45));
     }
 
@@ -201,13 +190,13 @@ mod tests {
     #[test]
     fn a_row_of_a_replaced_stream_is_dropped_although_its_position_fits() {
         let with_readers = Asked { has_readers: true, ..at(40) };
-        for (question, may_stream, expected) in
-            [(with_readers, MayStream::Open, Stream::Opens(2)), (at(40), MayStream::No, Stream::None)]
+        for (question, may_open, expected) in
+            [(with_readers, true, Stream::Opens(2)), (with_readers, false, Stream::None)]
         {
             let questions = &mut Questions::default();
-            ask(questions, at(30), MayStream::Open);
+            ask(questions, at(30), true);
             assert!(takes(questions, 1, 30, 40));
-            assert_eq!(ask(questions, question, may_stream), expected);
+            assert_eq!(ask(questions, question, may_open), expected);
             assert!(!takes(questions, 1, 40, 50));
         }
     }

@@ -167,12 +167,10 @@ impl Results {
     }
 
     fn markdown(&self) -> String {
-        let mut lines = vec![String::new()];
+        let mut lines = Vec::new();
         if self.is_smoke_run() {
             lines.push("**These figures come from a smoke run and mean nothing.**\n".to_owned());
         }
-        lines.extend(self.runs.iter().enumerate().map(|(index, run)| describe(index + 1, &run.conditions)));
-
         let columns = self.head("| id | | | Milena | Kafka | Milena / Kafka |", "|---|---|---|--:|--:|--:|");
         // A table without figures is left out.
         let mut heading = None;
@@ -204,6 +202,8 @@ impl Results {
             );
         }
         lines.extend(wins);
+        lines.push("\n## The runs\n".to_owned());
+        lines.extend(self.runs.iter().enumerate().map(|(index, run)| describe(index + 1, &run.conditions)));
         lines.extend(self.warm_ups());
         lines.join("\n") + "\n\n"
     }
