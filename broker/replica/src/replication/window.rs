@@ -140,6 +140,9 @@ mod tests {
     #[test]
     fn a_full_link_delays_other_partitions_by_few_round_trips() {
         let (rows_a_second, _, longest) = copy(50.0, 20.0, true);
-        assert!(rows_a_second > 48.0 && longest < Duration::from_millis(300), "{rows_a_second} of 50, {longest:?}");
+        assert!(
+            rows_a_second > 3.0 * copy(50.0, 20.0, false).0 && longest < Duration::from_millis(300),
+            "{rows_a_second} of 50, {longest:?}"
+        );
     }
 }

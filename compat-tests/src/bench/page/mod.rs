@@ -364,17 +364,17 @@ mod tests {
     #[test]
     fn a_ratio_needs_a_flat_curve_and_a_rate_that_milena_sustains_too() {
         let page = |figures: [f64; 4], cpu: Value| {
-            let row = |metric, unit, milena| json!({ "workload": "W40/low", "metric": metric, "unit": unit, "milena": milena, "kafka_warm": cell(4.0) });
+            let row = |metric, unit, milena| json!({ "workload": "W90/low", "metric": metric, "unit": unit, "milena": milena, "kafka_warm": cell(4.0) });
             let rows =
                 [row("CPU of all brokers", "% of a core", cpu), row("producer to consumer p99", "ms", cell(2.0))];
-            page_of(&rows, &[json!({ "workload": "W40", "unit": "x", "figures": figures, "compilers_percent": [0] })])
+            page_of(&rows, &[json!({ "workload": "W90", "unit": "x", "figures": figures, "compilers_percent": [0] })])
         };
         assert!(page([5.0; 4], cell(1.0)).contains("| 2.00 | 4.00 | 0.500 |"));
         assert!(page([5.0; 4], json!({ "overloaded": true })).contains("| 2.00 | 4.00 |  |"));
 
         let cold = page([8.0, 7.0, 6.0, 5.0], cell(1.0));
         assert!(cold.contains("| 2.00 | 4.00 | not warm |"));
-        assert!(cold.contains("| W40 | x | 8.00, 7.00, 6.00, 5.00 | not warm |\n"));
+        assert!(cold.contains("| W90 | x | 8.00, 7.00, 6.00, 5.00 | not warm |\n"));
     }
 
     #[test]
