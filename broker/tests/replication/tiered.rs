@@ -191,6 +191,9 @@ fn an_unclean_leader_continues_the_tier() {
 fn an_object_that_hangs_or_is_lost_holds_up_only_its_own_reader() {
     let cluster = Cluster::tiered(&[1, 2]);
     cluster.tier(&["a", "b", "c"]);
+    // With a local copy, the follower would upload the objects again.
+    let has_segment = |base: i64| cluster.log_of(2, 0).join(format!("{base:020}.log")).exists();
+    until("the follower has no local copy", || (!(0..3).any(has_segment)).then_some(()));
     let chunks = cluster.chunks();
     let sound = fs::read(&chunks[1]).unwrap();
     chunks[..2].iter().for_each(|chunk| fs::remove_file(chunk).unwrap());

@@ -22,8 +22,8 @@ struct Planted {
 
 const BUGS: [Planted; 28] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 22, words: "" },
-    Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 18, words: "says that it could be" },
-    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 72, words: "is refused" },
+    Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 20, words: "says that it could be" },
+    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 87, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 6, words: "no progress" },
     Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 16, words: "still acknowledges" },
     Planted {
@@ -43,7 +43,7 @@ const BUGS: [Planted; 28] = [
     Planted {
         bug: "ForgetHighWatermark",
         kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
-        seed: 83,
+        seed: 97,
         words: "fall on broker",
     },
     Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
@@ -62,21 +62,21 @@ const BUGS: [Planted; 28] = [
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 23, words: "comes again" },
-    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 229, words: "comes again" },
+    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 242, words: "comes again" },
     Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 108, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 5, words: "a consumer at" },
     Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 12, words: "loses its records" },
-    Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 48, words: "the last copy" },
-    Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 12, words: "the last copy" },
+    Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 63, words: "the last copy" },
+    Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 14, words: "the last copy" },
     Planted { bug: "AcceptAnyStore", kinds: &[Kind::Tiering, Kind::StoreAccidents], seed: 0, words: "and gone" },
-    Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 37, words: "keeps tiered" },
+    Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 57, words: "keeps tiered" },
     Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
     Planted { bug: "RowAnswersNewestFetch", kinds: &[], seed: 22, words: "read for another position" },
     Planted {
         bug: "CountSentRecords",
         kinds: &[Kind::SmallFetches, Kind::SlowNetwork, Kind::Cut, Kind::Kill],
-        seed: 0,
-        words: "",
+        seed: 31,
+        words: "acknowledged",
     },
     Planted {
         bug: "ActBeforeRegistration",
