@@ -20,8 +20,13 @@ use crate::{
     },
 };
 
-/// Parts of the ERROR lines that damage may cause.
-pub(super) const ERRORS: &[&str] = &[" is corrupt", "A scrub has found damage", "has damage that cannot be repaired"];
+/// Parts of the ERROR lines that damage may cause. A reassignment keeps an old log while a new replica has the hole.
+pub(super) const ERRORS: &[&str] = &[
+    " is corrupt",
+    "A scrub has found damage",
+    "has damage that cannot be repaired",
+    "The old log of large-plain-0 is kept",
+];
 const BLOCK_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
