@@ -93,13 +93,25 @@ impl Damage {
         Ok(Self { kind, path, sound, damaged: Some(bytes) })
     }
 
+    /// Whether the replica has the file's bytes again. After a restart, those of a removed segment may return in other files.
+    fn is_back(&self) -> bool {
+        if self.kind != Kind::RemovedSegment {
+            return fs::read(&self.path).is_ok_and(|found| found == self.sound);
+        }
+        let files = self.path.parent().and_then(|dir| fs::read_dir(dir).ok()).into_iter().flatten().flatten();
+        let mut segments: Vec<_> =
+            files.map(|file| file.path()).filter(|path| path.extension() == self.path.extension()).collect();
+        segments.sort();
+        let log = segments.iter().filter_map(|path| fs::read(path).ok()).collect::<Vec<_>>().concat();
+        log.windows(self.sound.len()).any(|found| found == self.sound)
+    }
+
     /// Waits for the repair. Then `milena verify` must find every partition equal.
     pub(super) fn until_healed(&self, nodes: &Nodes<'_>, tools: &Tools) -> Outcome {
         until("the damage heals", || {
-            let found = fs::read(&self.path).ok();
             // Other topics have retention or compaction.
             let is_kept = !matches!(self.kind, Kind::FlippedBit | Kind::ZeroedBlock);
-            let is_healed = if is_kept { found.as_ref() == Some(&self.sound) } else { found != self.damaged };
+            let is_healed = if is_kept { self.is_back() } else { fs::read(&self.path).ok() != self.damaged };
             if is_healed { Ok(()) } else { Err(self.path.display().to_string().into()) }
         })?;
         until("all partitions are equal", || {
