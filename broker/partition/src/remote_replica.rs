@@ -46,7 +46,7 @@ pub(crate) struct RemoteReplica {
     pub(crate) last_caught_up_ms: Timestamp,
     /// The leader's log end at that fetch.
     last: Goal,
-    /// The one at the first fetch after the follower had reached the goal before.
+    /// An earlier log end of the leader. It is replaced only when the follower has reached it.
     earlier: Goal,
 }
 

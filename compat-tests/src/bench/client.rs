@@ -113,7 +113,7 @@ impl Client {
         let (cores, options) = match library {
             // Only the optimising compiler uses the processor's AES.
             Library::JavaOnBothCores => (pinned::BOTH_CORES, ["-Xmx512m", "-Xms512m"]),
-            // It would take the one core from the client's threads for minutes.
+            // On one core, the optimising compiler would slow the client's threads for minutes.
             _ => (pinned::CLIENT_CORE, ["-Xmx256m", "-XX:TieredStopAtLevel=1"]),
         };
         let mut command = pinned::command(cores, &java);

@@ -21,14 +21,14 @@ const LOW_RATE: u32 = 1_000;
 const READING_SECONDS: f64 = 5.0;
 const WARM_UP_READING_SECONDS: f64 = 20.0;
 const WARM_UP_LIMIT: Duration = Duration::from_mins(8);
-/// The clients' own JVMs need this beside Milena.
+/// How long the clients' JVMs warm up before Milena is measured.
 const CLIENTS_WARM_UP: Duration = Duration::from_secs(80);
 const LATENCY_LIMIT_MS: f64 = 100.0;
 const FIRST_RATE: u32 = 20_000;
 const SEARCH_STEPS: usize = 6;
 const SEARCH_STEP_SECONDS: f64 = 4.0;
 
-/// With this setting the producer chooses the partitions, as it does by default for records without a key.
+/// Makes `SteadyLoad` name no partition for a record. The producer then uses its default partitioner.
 const STICKY: &str = "partitioner.ignore.keys=true";
 const PLAIN: Load = Load {
     id: "W90",
@@ -84,7 +84,7 @@ fn warm_up(runs: &mut Runs, contender: Contender, nodes: &[Broker], clients: &mu
     Ok(())
 }
 
-/// A step that does not pay for the dirty pages of the one before.
+/// Writes back the dirty pages of the last step, and runs the next one.
 fn step(runs: &Runs, clients: &mut Clients, rate: u32, seconds: f64) -> Outcome<Step> {
     if !runs.quick {
         let bytes = f64::from(rate) * seconds * (PLAIN.record_bytes * (NODES + 1)) as f64;

@@ -157,7 +157,7 @@ impl Crowd {
 
 impl Drop for Crowd {
     fn drop(&mut self) {
-        // Later workloads only become less exact.
+        // If this fails, later workloads still run, but their figures vary more.
         let _ = pinned::move_threads(std::process::id(), pinned::CLIENT_CORE);
     }
 }

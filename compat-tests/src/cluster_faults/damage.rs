@@ -20,7 +20,8 @@ use crate::{
     },
 };
 
-/// Parts of the ERROR lines that damage may cause. A reassignment keeps an old log while a new replica has the hole.
+/// Parts of the ERROR lines that damage may cause.
+/// The last one appears if a broker keeps a reassigned log because a remaining replica has the planted hole.
 pub(super) const ERRORS: &[&str] = &[
     " is corrupt",
     "A scrub has found damage",

@@ -50,7 +50,7 @@ impl Spread {
             return;
         }
         if self.late.load(Ordering::Relaxed) > 0 {
-            // That node would use up the time again, and each further question needs another connection to every node.
+            // A node is late, so this answer would wait the whole time too. Asking all nodes would only open more connections.
             self.under_way.spawn(async move {
                 sleep(PATIENCE).await;
                 answers.send(&Ok(offset));

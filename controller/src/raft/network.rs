@@ -53,7 +53,7 @@ pub(crate) struct Peer {
     told: Option<(Heartbeat, Instant)>,
 }
 
-/// The leader's vote, the last entry of the peer, and the last committed one.
+/// What a heartbeat says: the leader's vote, the peer's last entry, and the last committed entry.
 type Heartbeat = (Vote, Option<LogId>, Option<LogId>);
 
 impl Peer {

@@ -28,7 +28,7 @@ const ENDED: i32 = -1;
 /// How long replicas wait that the limit of replication holds back, before they are looked at again.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
 
-/// A stream ends after so many rows without a report: the follower has given it up, or waits for its disk.
+/// The leader ends a stream if it has sent this many rows and the follower has reported no progress.
 const UNREPORTED_MAX: u32 = 40;
 
 /// What a follower waits for.
@@ -42,7 +42,7 @@ pub struct Waiting {
     pub max_bytes: i32,
     /// Consumers read from the follower, so it must hear at once of a moved high watermark.
     pub has_readers: bool,
-    /// The number of the stream, if the follower has opened one.
+    /// The id of the stream in which the leader sends ahead, if the follower has opened one.
     pub stream: Option<i32>,
 }
 

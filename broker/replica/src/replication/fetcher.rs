@@ -300,7 +300,7 @@ impl Fetcher {
             lane: self.lane,
             idle_wait_ms: 0,
         };
-        // For 0, a leader of an earlier release sends not even the first batch.
+        // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.
         let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
         let partition_bytes = settings.replica_fetch_max_bytes;
         let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_ANSWERS;
