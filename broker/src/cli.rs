@@ -31,7 +31,7 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use milena_config::{Sources, given};
 use milena_rebalance::commands::{Decommission, Guard, Rebalance, Replicate};
 
-use crate::monitoring::{Defaults, registry};
+use crate::{monitoring::Defaults, registry};
 
 /// A drop-in replacement for an Apache Kafka broker.
 #[derive(Debug, Parser)]

@@ -1,13 +1,15 @@
 //! Milena: a drop-in replacement for an Apache Kafka broker.
 //!
-//! This crate is the program: the command line, and the ports for metrics and the console. [`Broker`] runs a node inside another
-//! program.
+//! This crate is the program: the command line, and the ports for metrics, the console and the schema registry.
+//! [`Broker`] runs a node inside another program.
 
 pub mod cli;
 mod monitoring;
+mod port_keys;
+mod registry;
 
 pub use milena_config as config;
-pub use milena_replica::{brokers, env, fetch, remote, replica};
+pub use milena_replica::{brokers, env, fetch, replica, store_access};
 pub use milena_server::{
     Broker, StartError, StoppedNode, coordinators, handlers, logging, mirroring, node, release, sasl, server, share,
 };

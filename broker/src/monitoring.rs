@@ -1,4 +1,4 @@
-//! The ports for operators: metrics, health checks and the console. The schema registry has its port here, too.
+//! The ports for operators: metrics, health checks and the console. The schema registry's port is opened and closed with them.
 //!
 //! The ports belong to the process, not to the [`Broker`](milena_server::Broker), so health checks are also answered while the
 //! broker starts and stops.
@@ -6,10 +6,8 @@
 mod collect;
 mod console;
 pub(crate) mod health;
-mod keys;
 mod ports;
 mod readiness;
-pub(crate) mod registry;
 pub(crate) mod report;
 mod sampler;
 mod serving;
@@ -23,10 +21,10 @@ use milena_http::Server;
 use milena_server::node::Node;
 use tokio::runtime::Handle;
 
+pub(crate) use crate::port_keys::Defaults;
+use crate::registry::RegistryPort;
 use console::ConsolePort;
-pub(crate) use keys::Defaults;
 pub(crate) use ports::{POD_PORT, Ports};
-use registry::RegistryPort;
 use sampler::Sampled;
 
 /// The open ports. Dropping this closes them.

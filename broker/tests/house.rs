@@ -8,21 +8,50 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The code of a node, without the libraries that only decide.
-const BROKER: [&str; 4] = ["config/src", "replica/src", "server/src", "src"];
+/// The folders whose crates each folder may use, besides its own and `protocol`. The program may use all of them.
+const LAYERS: [(&str, &[&str]); 6] = [
+    ("protocol", &[]),
+    ("broker/base", &["controller/metadata"]),
+    ("controller", &["broker/base", "broker/node/storage"]),
+    ("broker/logic", &["broker/base", "broker/node/storage", "controller/metadata"]),
+    ("broker/node", &["broker/base", "broker/logic", "controller"]),
+    ("broker/clients", &["broker/base", "broker/logic", "broker/node/storage", "controller/metadata"]),
+];
 
-/// The folders in a list of the workspace's manifest.
-fn listed(key: &str) -> impl Iterator<Item = &'static str> + use<> {
+/// The crates in a list of the workspace's manifest, with each `*` expanded.
+fn listed(key: &str) -> Vec<String> {
     let (_, rest) = include_str!("../../Cargo.toml").split_once(&format!("\n{key} = [")).expect("the list is there");
-    rest.split(']').next().unwrap_or_default().split('"').skip(1).step_by(2)
+    let entries = rest.split(']').next().unwrap_or_default().split('"').skip(1).step_by(2);
+    entries.flat_map(|entry| entry.strip_suffix("/*").map_or_else(|| vec![entry.to_owned()], crates_in)).collect()
 }
 
-fn members() -> impl Iterator<Item = &'static str> {
-    listed("members")
+fn crates_in(group: &str) -> Vec<String> {
+    let entries = fs::read_dir(in_workspace(group)).expect("the group is in this workspace");
+    let paths = entries.map(|entry| format!("{group}/{}", entry.expect("a readable entry").file_name().display()));
+    let mut crates: Vec<_> = paths.filter(|path| in_workspace(path).join("src").is_dir()).collect();
+    crates.sort();
+    crates
 }
 
-fn is_product(member: &str) -> bool {
-    !["test", "sim", "xtask"].iter().any(|word| member.contains(word))
+fn product() -> Vec<String> {
+    let mut members = listed("members");
+    members.retain(|member| !["broker/testing", "compat-tests", "xtask"].iter().any(|it| member.starts_with(it)));
+    members
+}
+
+/// The source files of these crates.
+fn sources_of(crates: impl IntoIterator<Item = String>) -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let folder = |member: String| match member.strip_prefix("broker") {
+        Some(rest) => root.join(rest.trim_start_matches('/')),
+        None => in_workspace(&member),
+    };
+    crates.into_iter().flat_map(|member| sources(&folder(member).join("src"))).collect()
+}
+
+/// The source files of `broker/node` and of the program.
+fn code_of_a_node() -> Vec<PathBuf> {
+    sources_of(crates_in("broker/node").into_iter().chain(["broker".to_owned()]))
 }
 
 fn in_workspace(path: &str) -> PathBuf {
@@ -59,19 +88,19 @@ fn uses(folder: &str, what: &str) -> Vec<String> {
 
 #[test]
 fn handlers_do_not_import_each_other() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("server/src/handlers");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("node/server/src/handlers");
     let table = fs::read_to_string(root.join("mod.rs")).expect("the table of the APIs is there");
     let module = |line: &str| Some(line.split_once(" => ")?.1.split_once(" (")?.0.to_owned());
     let names: Vec<String> = table.lines().filter_map(module).collect();
     assert!(names.len() > 20, "handlers are where this test looks");
     let wrong: Vec<String> =
-        names.iter().flat_map(|name| uses("server/src/handlers", &format!("super::{name}"))).collect();
+        names.iter().flat_map(|name| uses("node/server/src/handlers", &format!("super::{name}"))).collect();
     assert!(wrong.is_empty(), "what two handlers share belongs into a module of its own or a layer below: {wrong:#?}");
 }
 
 #[test]
 fn nothing_but_the_server_imports_handlers() {
-    let mut imports = module_imports("server/src");
+    let mut imports = module_imports("node/server/src");
     imports.retain(|_, names| names.contains("handlers"));
     assert_eq!(imports.into_keys().collect::<Vec<_>>(), ["server"]);
 }
@@ -79,32 +108,51 @@ fn nothing_but_the_server_imports_handlers() {
 /// The other layers are crates, or follow from the rule against circles.
 #[test]
 fn share_groups_and_coordinators_do_not_know_the_node() {
-    let imports = module_imports("server/src");
+    let imports = module_imports("node/server/src");
     assert!(!imports["share"].contains("node") && !imports["coordinators"].contains("node"));
 }
 
+/// The folders of the workspace's crates that this crate needs outside its tests.
+fn dependencies(member: &str) -> Vec<&'static str> {
+    let manifest = fs::read_to_string(in_workspace(member).join("Cargo.toml")).expect("a member has a manifest");
+    let sections = manifest.split("\n[").filter(|section| section.starts_with("dependencies]"));
+    let names: Vec<&str> = sections.flat_map(str::lines).filter_map(|line| line.split(['.', ' ']).next()).collect();
+
+    let lines = include_str!("../../Cargo.toml").lines().filter(|line| line.starts_with("milena-"));
+    let crates = lines.filter_map(|line| line.split_once(" = { path = \""));
+    crates.filter(|(name, _)| names.contains(name)).filter_map(|(_, rest)| rest.split('"').next()).collect()
+}
+
 #[test]
-fn only_the_program_depends_on_the_client_and_what_is_built_on_it() {
-    let clients = ["client", "console", "doctor", "rebalance", "tools"];
-    let mut users = Vec::new();
-    for member in members().filter(|member| !member.starts_with("compat-tests")) {
-        let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(member).join("Cargo.toml");
-        let manifest = fs::read_to_string(manifest).expect("a member has a manifest");
-        if clients.iter().any(|client| manifest.contains(&format!("milena-{client}.workspace"))) {
-            users.push(member);
-        }
+fn a_crate_uses_only_the_layers_below_its_folder() {
+    assert!(dependencies("broker/node/replica").contains(&"broker/node/storage"), "the manifests are understood");
+    for member in product().iter().filter(|member| *member != "broker") {
+        let layer = LAYERS.iter().find(|(folder, _)| member.starts_with(folder));
+        let (own, below) = layer.unwrap_or_else(|| panic!("{member} is in no layer"));
+        let mut wrong = dependencies(member);
+        wrong.retain(|used| ![*own, "protocol"].iter().chain(*below).any(|folder| used.starts_with(folder)));
+        assert!(wrong.is_empty(), "{member} must not use {wrong:?}");
     }
-    users.retain(|member| !clients.contains(&member.trim_start_matches("broker/")));
-    assert_eq!(users, ["broker"]);
+}
+
+#[test]
+fn the_readme_of_a_group_names_each_of_its_crates() {
+    for member in listed("members") {
+        let Some((group, name)) = member.strip_prefix("broker/").and_then(|it| it.split_once('/')) else { continue };
+        let readme = fs::read_to_string(in_workspace(&format!("broker/{group}/README.md"))).unwrap();
+        assert!(readme.contains(&format!("| [`{name}`]")), "broker/{group}/README.md has no row for {name}");
+    }
 }
 
 #[test]
 fn sockets_have_one_home_and_raft_another() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let others = ["store/src", "storage/src", "../controller/src", "../controller/metadata/src", "../protocol/src"];
-    let mut files: Vec<_> = BROKER.iter().chain(&others).flat_map(|folder| sources(&root.join(folder))).collect();
+    let is_above_sockets =
+        |member: &String| !member.starts_with("broker/base") && !member.starts_with("broker/clients");
+    let mut files =
+        sources_of(product().into_iter().filter(is_above_sockets).chain(["broker/base/object-store".to_owned()]));
     files.retain(|path| ["TcpListener", "TcpStream", "UdpSocket"].iter().any(|name| code(path).contains(name)));
-    assert_eq!(files, [root.join("src/cli/cluster.rs")], "sockets belong into broker/net");
+    assert_eq!(files, [root.join("src/cli/cluster.rs")], "sockets belong into broker/base/net");
 
     let wrong: Vec<String> =
         uses("../controller/src", "openraft").into_iter().filter(|line| !line.starts_with("raft/")).collect();
@@ -115,28 +163,23 @@ fn sockets_have_one_home_and_raft_another() {
 fn calls_of_linux_stay_in_a_few_modules() {
     let words = "libc:: memmap2 os::linux \"/proc \"/sys/ sendfile( preadv2( fallocate( fstatfs( sysinfo( sockopt::";
     let homes = [
-        "net/src/send.rs",
-        "net/src/send_buffer.rs",
-        "net/src/socket.rs",
-        "replica/src/process_memory.rs",
-        "sasl/src/kerberos/library/site.rs",
-        "sasl/src/kerberos/library.rs",
+        "base/net/src/send.rs",
+        "base/net/src/send_buffer.rs",
+        "base/net/src/socket.rs",
+        "base/sasl/src/kerberos/library/site.rs",
+        "base/sasl/src/kerberos/library.rs",
+        "base/zookeeper/src/local.rs",
+        "clients/tools/src/signals.rs",
+        "node/replica/src/process_memory.rs",
+        "node/storage/src/disk/os.rs",
+        "node/storage/src/disk/os_lock.rs",
+        "node/storage/src/disk/resident.rs",
         "src/cli/docker/setup.rs",
         "src/cli/stop.rs",
         "src/monitoring/collect/process.rs",
-        "storage/src/disk/os.rs",
-        "storage/src/disk/os_lock.rs",
-        "storage/src/disk/resident.rs",
-        "tools/src/signals.rs",
-        "zookeeper/src/local.rs",
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folder = |member: &str| match member.strip_prefix("broker") {
-        Some(rest) => root.join(rest.trim_start_matches('/')),
-        None => root.join("..").join(member),
-    };
-    let members = members().filter(|member| is_product(member));
-    let mut files: Vec<_> = members.flat_map(|member| sources(&folder(member).join("src"))).collect();
+    let mut files = sources_of(product());
     files.retain(|path| {
         let code = code(path);
         !path.to_string_lossy().ends_with("tests.rs") && words.split(' ').any(|word| code.contains(word))
@@ -147,7 +190,7 @@ fn calls_of_linux_stay_in_a_few_modules() {
 
 #[test]
 fn the_console_escapes_all_text() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("console/src");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/console/src");
     let is_unescaped = |path: &PathBuf| ["PreEscaped", ".0.push"].iter().any(|word| code(path).contains(word));
     let templates = sources(&root).into_iter().filter(|path| code(path).contains("maud"));
     assert_eq!(templates.filter(is_unescaped).collect::<Vec<_>>(), Vec::<PathBuf>::new());
@@ -230,16 +273,16 @@ fn circles(mut imports: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 /// The modules that are in circles today. This list may only shrink.
 const KNOWN_CIRCLES: [&str; 5] = [
     "protocol: legacy messages",
-    "broker/doctor: access cluster command diagnosis kinds output report way",
-    "broker/console: view visit",
-    "broker/tier: catalog index",
-    "broker/tls: ecdsa names stores trust",
+    "broker/base/tls: ecdsa names stores trust",
+    "broker/logic/tier: catalog index",
+    "broker/clients/console: view visit",
+    "broker/clients/doctor: access cluster command diagnosis kinds output report way",
 ];
 
 #[test]
 fn modules_do_not_import_each_other_in_circles() {
     let (mut with_imports, mut found) = (0, Vec::new());
-    for member in members().filter(|member| is_product(member)) {
+    for member in product() {
         let folder = format!("../{member}/src");
         let imports = module_imports(&folder);
         with_imports += usize::from(imports.values().any(|names| !names.is_empty()));
@@ -269,15 +312,13 @@ fn a_circle_is_found_among_modules_that_are_in_none() {
 
 #[test]
 fn plain_cargo_test_runs_every_crate_of_the_product() {
-    let product: Vec<_> = members().filter(|member| is_product(member)).collect();
-    assert_eq!(listed("default-members").collect::<Vec<_>>(), product);
+    assert_eq!(listed("default-members"), product());
 }
 
 /// Rustdoc would start for each crate and find nothing, so the crates have `doctest = false`.
 #[test]
 fn no_comment_has_an_example_that_no_test_runs() {
-    let files = members().flat_map(|member| sources(&in_workspace(member).join("src")));
-    for path in files {
+    for path in sources_of(listed("members")) {
         let text = fs::read_to_string(&path).unwrap();
         let comments =
             text.lines().map(str::trim).filter_map(|line| line.strip_prefix("/// ").or(line.strip_prefix("//! ")));
@@ -288,22 +329,18 @@ fn no_comment_has_an_example_that_no_test_runs() {
 }
 
 #[test]
-fn clippy_bans_clocks_where_the_architecture_has_none() {
-    let page = fs::read_to_string(in_workspace("docs/architecture.md")).unwrap();
-    let rows = page.lines().map(|line| line.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect::<Vec<_>>());
-    let pure: Vec<&str> = rows.filter(|row| row.len() == 5 && row[3].contains("clocks")).map(|row| row[1]).collect();
-    assert!(pure.len() > 10, "the crates are where this test looks");
-    for folder in pure {
-        let bans = fs::read_to_string(in_workspace(folder).join("clippy.toml")).unwrap_or_default();
-        assert!(
-            bans.contains("Instant::now") && bans.contains("SystemTime::now"),
-            "{folder}/clippy.toml allows clocks"
-        );
+fn clippy_bans_clocks_in_the_crates_that_only_decide() {
+    let others = ["protocol", "controller/metadata", "broker/node/storage", "broker/base/metrics", "broker/base/sasl"];
+    for member in crates_in("broker/logic").into_iter().chain(others.map(str::to_owned)) {
+        // Clippy reads only the nearest file.
+        let bans = in_workspace(&member).ancestors().find_map(|it| fs::read_to_string(it.join("clippy.toml")).ok());
+        let bans = bans.unwrap_or_default();
+        assert!(bans.contains("Instant::now") && bans.contains("SystemTime::now"), "{member} may read clocks");
     }
 }
 
-/// The text of every source file below `folder`, without those that name keys and do not act on them.
-fn readers(folder: &str) -> String {
+/// The code of these files, without those that name keys and do not act on them.
+fn readers(mut files: Vec<PathBuf>) -> String {
     let names_only = [
         "rules",
         "key_classes",
@@ -315,17 +352,15 @@ fn readers(folder: &str) -> String {
         "group_config",
         "alter_configs",
     ];
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    let paths = sources(&root).into_iter();
-    let paths =
-        paths.filter(|path| !names_only.contains(&&*path.file_stem().expect("a file has a name").to_string_lossy()));
-    paths.map(|path| code(&path)).collect()
+    files.retain(|path| !names_only.contains(&&*path.file_stem().expect("a file has a name").to_string_lossy()));
+    files.iter().map(|path| code(path)).collect()
 }
 
 #[test]
 fn every_key_is_read_or_says_why_it_has_no_effect() {
-    let others = ["sasl/src", "tls/src", "coordinator/src", "../controller/src", "../controller/metadata/src"];
-    let readers: String = BROKER.into_iter().chain(others).map(readers).collect();
+    let others =
+        ["broker/base/sasl", "broker/base/tls", "broker/logic/coordinator", "controller", "controller/metadata"];
+    let readers = readers([code_of_a_node(), sources_of(others.map(str::to_owned))].concat());
     let broker = milena::config::broker_keys::broker_keys().map(|key| key.definition.name);
     let broker = broker.map(|name| (name, milena::config::documentation(name).unwrap()));
     let topic = milena_metadata::topic_config::TOPIC_CONFIGS.iter();
@@ -339,7 +374,7 @@ fn every_key_is_read_or_says_why_it_has_no_effect() {
 
 #[test]
 fn every_setting_of_the_broker_is_read() {
-    let settings = include_str!("../config/src/settings.rs");
+    let settings = include_str!("../node/config/src/settings.rs");
     let (_, list) = settings.split_once("\nsettings! {\n").expect("the list of settings");
     let (list, _) = list.split_once("\n}\n").expect("the end of the list");
     let names: Vec<&str> = list
@@ -348,8 +383,10 @@ fn every_setting_of_the_broker_is_read() {
         .filter(|name| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'))
         .collect();
     assert!(names.len() > 30, "settings are where this test looks");
-    let files = BROKER.iter().flat_map(|folder| sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)));
-    let others = files.filter(|path| !path.ends_with("config/src/settings.rs"));
+    let is_other = |path: &PathBuf| !path.ends_with("config/src/settings.rs");
+    // The log's own types have fields with the names of settings.
+    let is_storage = |path: &PathBuf| path.to_string_lossy().contains("node/storage/");
+    let others = code_of_a_node().into_iter().filter(|path| is_other(path) && !is_storage(path));
     let others: String = others.map(|path| code(&path)).collect();
     let is_part = |char: char| char.is_ascii_alphanumeric() || char == '_';
     for name in names {
@@ -381,7 +418,7 @@ fn add_with_modules(file: &Path, folder: &Path, found: &mut BTreeSet<PathBuf>) {
 /// These crates have `autotests = false`, so Cargo ignores a test file that no `mod` line names.
 #[test]
 fn every_test_file_belongs_to_a_test_program() {
-    for package in [".", "storage", "../controller"] {
+    for package in [".", "node/storage", "../controller"] {
         let package = Path::new(env!("CARGO_MANIFEST_DIR")).join(package).canonicalize().unwrap();
         let mut found = BTreeSet::new();
         for program in fs::read_to_string(package.join("Cargo.toml")).unwrap().split("[[test]]").skip(1) {

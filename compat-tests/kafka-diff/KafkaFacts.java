@@ -19,7 +19,7 @@ import org.apache.kafka.storage.internals.log.LogConfig;
 
 /**
  * Prints the facts of the Kafka on the class path for `cargo xtask kafka-diff`: subject, attribute and value, between tabs.
- * broker/server/examples/milena-facts.rs prints those of Milena in the same words.
+ * broker/node/server/examples/milena-facts.rs prints those of Milena in the same words.
  */
 public final class KafkaFacts {
     private KafkaFacts() {}

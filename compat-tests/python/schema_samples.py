@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-GOLDEN = Path("broker/schema/src/protobuf/golden")
+GOLDEN = Path("broker/logic/schema/src/protobuf/golden")
 COUNT = 60
 
 

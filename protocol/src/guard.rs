@@ -26,7 +26,7 @@ mod walk;
 
 use std::sync::OnceLock;
 
-use crate::schema::{self, Message};
+use crate::definitions::{self, Message};
 use program::Program;
 
 /// A frame may decode to this many times its size.
@@ -175,35 +175,35 @@ pub fn check(api_key: i16, api_version: i16, body: &[u8]) -> Result<(), GuardErr
 
 /// Like [`check`], and says what was found.
 pub fn measure(api_key: i16, api_version: i16, body: &[u8]) -> Result<Measured, GuardError> {
-    measure_message(schema::request(api_key), api_key, api_version, body)
+    measure_message(definitions::request(api_key), api_key, api_version, body)
 }
 
 /// Checks a response's body, what follows its header: the answers of other brokers.
 pub fn check_response(api_key: i16, api_version: i16, body: &[u8]) -> Result<(), GuardError> {
-    measure_message(schema::response(api_key), api_key, api_version, body).map(|_| ())
+    measure_message(definitions::response(api_key), api_key, api_version, body).map(|_| ())
 }
 
 /// Checks the header at the start of a request and returns its length, where the body begins.
 ///
-/// See [`schema::request_header_version`].
+/// See [`definitions::request_header_version`].
 pub fn check_header(header_version: i16, request: &[u8]) -> Result<usize, GuardError> {
     static HEADER: OnceLock<Option<&'static Message>> = OnceLock::new();
-    let header = *HEADER.get_or_init(|| schema::named("RequestHeader"));
+    let header = *HEADER.get_or_init(|| definitions::named("RequestHeader"));
     measure_message(header, NO_KEY, header_version, request).map(|measured| measured.body_bytes)
 }
 
 /// Checks the header at the start of a response and returns its length.
 ///
-/// See [`schema::response_header_version`].
+/// See [`definitions::response_header_version`].
 pub fn check_response_header(header_version: i16, response: &[u8]) -> Result<usize, GuardError> {
     static HEADER: OnceLock<Option<&'static Message>> = OnceLock::new();
-    let header = *HEADER.get_or_init(|| schema::named("ResponseHeader"));
+    let header = *HEADER.get_or_init(|| definitions::named("ResponseHeader"));
     measure_message(header, NO_KEY, header_version, response).map(|measured| measured.body_bytes)
 }
 
 /// Checks any other message by its name: `ConsumerProtocolSubscription` and its like, which clients send as bytes.
 pub fn check_named(name: &str, version: i16, bytes: &[u8]) -> Result<(), GuardError> {
-    measure_message(schema::named(name), NO_KEY, version, bytes).map(|_| ())
+    measure_message(definitions::named(name), NO_KEY, version, bytes).map(|_| ())
 }
 
 const NO_KEY: i16 = -1;
@@ -230,7 +230,7 @@ fn compiled(message: &'static Message, version: i16) -> Option<&'static Program>
     }
     let programs = PROGRAMS.get_or_init(|| {
         let slots = |message: &Message| message.versions.iter().map(|_| OnceLock::new()).collect();
-        schema::messages().iter().map(slots).collect()
+        definitions::messages().iter().map(slots).collect()
     });
     let place = usize::try_from(version - message.versions.first).ok()?;
     let program = programs.get(message.index)?.get(place)?;

@@ -13,6 +13,7 @@ pub mod checksum;
 pub mod compression;
 pub mod control_record;
 pub mod coordinator_key;
+pub mod definitions;
 pub mod errors;
 pub mod fetch_request;
 pub mod fetch_response;
@@ -28,7 +29,6 @@ pub mod principal;
 pub mod produce_request;
 pub mod record_batch;
 pub mod records;
-pub mod schema;
 #[cfg(test)]
 mod test_support;
 pub mod types;

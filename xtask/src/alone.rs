@@ -216,7 +216,7 @@ pub(crate) fn simulate_nodes(
 
 /// Builds a simulator with optimisation and assertions, and returns its command.
 fn simulator(program: &str, seeds: u64, seed: u64) -> Outcome<Command> {
-    let both = ["--package=milena-sim", "--package=milena-sim-nodes"];
+    let both = ["--package=milena-sim-partition", "--package=milena-sim-nodes"];
     run(cargo(["build", "--profile=checked", "--bin", program]).args(both))?;
     let mut command = Command::new(workspace().join("target/checked").join(program));
     command.args(["--seeds", &seeds.to_string(), "--seed", &seed.to_string()]).current_dir(workspace());

@@ -40,10 +40,10 @@ const MACHINES: [Machine; 3] = [
 /// The test programs that compare bytes with golden files, and parts of the names of those tests.
 const GOLDEN: [(&str, &[&str]); 7] = [
     ("protocol: unit tests", &["::"]),
-    ("broker/storage: unit tests", &["::"]),
-    ("broker/storage: storage", &["compaction_golden::", "kafka_directories::"]),
-    ("broker/coordinator: unit tests", &["::golden::", "::histories::", "::record::"]),
-    ("broker/adoption: kraft", &["read::", "adopt::", "release::"]),
+    ("broker/node/storage: unit tests", &["::"]),
+    ("broker/node/storage: storage", &["compaction_golden::", "kafka_directories::"]),
+    ("broker/logic/coordinator: unit tests", &["::golden::", "::histories::", "::record::"]),
+    ("broker/logic/adoption: kraft", &["read::", "adopt::", "release::"]),
     ("controller/metadata: unit tests", &["network::"]),
     ("controller/metadata: it", &["records::"]),
 ];

@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: the fuzz targets of `broker/fuzz`, built, seeded and run. The part `search` runs them.
+//! `cargo xtask fuzz`: the fuzz targets of `broker/testing/fuzz`, built, seeded and run. The part `search` runs them.
 //!
 //! cargo-fuzz is installed if it is missing. No nightly toolchain is needed and no sanitizer is used: the targets check
 //! what must hold themselves, and the process's memory and the time of an input are bounded. What is found stays in
@@ -58,7 +58,7 @@ pub(crate) fn run_targets(target: Option<&str>, seconds: u64) -> Outcome<bool> {
 }
 
 fn build(name: &str, features: &[&str]) -> Command {
-    let mut command = cargo(["fuzz", "build", "--fuzz-dir", "broker/fuzz", "--sanitizer", "none"]);
+    let mut command = cargo(["fuzz", "build", "--fuzz-dir", "broker/testing/fuzz", "--sanitizer", "none"]);
     // The flags that count coverage are not stable.
     command.args(features).arg("--target-dir").arg(dir("")).arg(name).env("RUSTC_BOOTSTRAP", "1");
     command

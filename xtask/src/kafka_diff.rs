@@ -1,7 +1,7 @@
 //! `cargo xtask kafka-diff`: compares two releases of Apache Kafka with each other, and the second one with Milena.
 //!
 //! The facts of a release come from `compat-tests/kafka-diff/KafkaFacts.java` and from the message JSON in its jars. Milena's come
-//! from `broker/server/examples/milena-facts.rs` and from the table of messages that a node is built with.
+//! from `broker/node/server/examples/milena-facts.rs` and from the table of messages that a node is built with.
 //! Absent: behaviour. The scenarios compare that.
 
 mod compare;
@@ -15,7 +15,7 @@ use std::{
 
 use crate::{
     built::{Built, PROGRAMS},
-    schema,
+    definitions,
     shell::{Outcome, print_line, say, workspace},
     tools::{KAFKA_VERSION, Tools},
 };
@@ -80,16 +80,16 @@ pub(crate) fn run(options: &Options) -> Outcome<bool> {
 fn facts_of_kafka(version: &str) -> Outcome<Facts> {
     let tools = Tools::at_default();
     let jars = tools.install_kafka(version)?;
-    tools.install_kafka_before_4(schema::LAST_WITH_OLD_VERSIONS)?;
+    tools.install_kafka_before_4(definitions::LAST_WITH_OLD_VERSIONS)?;
 
     let mut java = Command::new("java");
     java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=OFF", "-cp"]).arg(jars.join("*"));
     java.arg(workspace().join(SOURCES).join("KafkaFacts.java"));
-    Ok(facts::parse(&printed_by(&mut java)?, &schema::table(tools.dir(), version)?)?)
+    Ok(facts::parse(&printed_by(&mut java)?, &definitions::table(tools.dir(), version)?)?)
 }
 
 fn facts_of_milena(program: &Path) -> Outcome<Facts> {
-    let table = fs::read_to_string(workspace().join(schema::TABLE))?;
+    let table = fs::read_to_string(workspace().join(definitions::TABLE))?;
     Ok(facts::parse(&printed_by(&mut Command::new(program))?, &table)?)
 }
 

@@ -52,7 +52,7 @@ pub(crate) fn run_selected(options: &Options) -> Outcome<bool> {
     // The runners note there which classes they have begun.
     fs::create_dir_all(work.join("taken"))?;
     let parts: &[&str] = if options.on_kafka { &["runner"] } else { &["runner", "harness"] };
-    let recorders = ["broker/jvm/testdata", "broker/tls/testdata/table", kafka_diff::SOURCES];
+    let recorders = ["broker/base/jvm/testdata", "broker/base/tls/testdata/table", kafka_diff::SOURCES];
     let recorders = recorders.into_iter().filter(|_| options.lint);
     let dirs = parts.iter().map(|part| sources.join(part)).chain(recorders.map(|dir| workspace().join(dir)));
     compile(&dirs.collect::<Vec<_>>(), &jars, &work.join("classes"))?;

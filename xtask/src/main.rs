@@ -5,6 +5,7 @@ mod architecture;
 mod arm64;
 mod bench;
 mod built;
+mod definitions;
 mod fuzz;
 mod gate;
 mod kafka_diff;
@@ -14,7 +15,6 @@ mod package;
 mod parts;
 mod pgo;
 mod release;
-mod schema;
 mod setup;
 mod shell;
 mod side_by_side;
@@ -96,8 +96,9 @@ enum Task {
         #[arg(long)]
         from_git: bool,
     },
-    /// Makes `protocol/src/schema/table.txt` anew from the message JSON inside Kafka's jars.
-    Schema,
+    /// Makes `protocol/src/definitions/table.txt` anew from the message JSON inside Kafka's jars.
+    #[command(alias = "schema")]
+    Definitions,
     /// Compares the definitions of two releases of Apache Kafka with each other and with Milena's; installs their jars first.
     KafkaDiff(kafka_diff::Options),
     /// Records anew what Apache Kafka answers to the compatibility scenarios, and shows what has changed.
@@ -268,7 +269,7 @@ fn main() -> ExitCode {
         Task::Emulators => Tools::install(&[Tool::Emulators]).map(|_| true),
         Task::Containers { only, from_git: false } => alone::containers(only.as_deref()),
         Task::Containers { only, from_git: true } => alone::containers_from_git(only.as_deref()),
-        Task::Schema => schema::run(&shell::workspace(), &Tools::at_default()).map(|()| true),
+        Task::Definitions => definitions::run(&shell::workspace(), &Tools::at_default()).map(|()| true),
         Task::KafkaDiff(options) => kafka_diff::run(&options),
         Task::Record { only, outdated } => alone::record(only.as_deref(), outdated),
         Task::KafkaTests(options) => kafka_tests::run_selected(&options),

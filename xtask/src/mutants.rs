@@ -22,7 +22,7 @@ pub(crate) fn run_all(has_only_survivors: bool) -> Outcome<bool> {
     }
 
     let mut mutants = Command::new(program);
-    mutants.args(["mutants", "--package=milena-partition", "--package=milena-metadata", "--output=target"]);
+    mutants.args(["mutants", "--package=milena-partition-core", "--package=milena-metadata", "--output=target"]);
     mutants.args(has_only_survivors.then_some("--iterate")).current_dir(workspace());
     let has_ended = matches!(mutants.status()?.code(), Some(0 | TIMEOUTS));
     Ok(has_ended && fs::read_to_string(workspace().join("target/mutants.out/missed.txt"))?.is_empty())

@@ -99,10 +99,13 @@ pub(crate) fn test_fast() -> Outcome<bool> {
 
 /// The quick checks of the gate.
 pub(crate) fn lints(gate: &mut Gate, setup: &mut Setup) -> Outcome {
-    let fuzz = workspace().join("broker/fuzz");
+    let fuzz = workspace().join("broker/testing/fuzz");
     gate.check(FORMAT, &mut format());
-    gate.check("format of broker/fuzz", format().current_dir(&fuzz));
-    gate.check("lock file of broker/fuzz", cargo(["update", "--quiet", "--workspace", "--locked"]).current_dir(&fuzz));
+    gate.check("format of broker/testing/fuzz", format().current_dir(&fuzz));
+    gate.check(
+        "lock file of broker/testing/fuzz",
+        cargo(["update", "--quiet", "--workspace", "--locked"]).current_dir(&fuzz),
+    );
     gate.count("a user's build has no planted bug", !has_planted_bugs()?);
 
     // Advisories are left out: they need a database from the network, and change without a commit.

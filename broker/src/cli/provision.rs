@@ -113,7 +113,7 @@ async fn try_to_create(node: &Node, topic: &CreatableTopic) -> bool {
     }
     let mut topic = topic.clone();
     if node.protects_topic(&topic.name) {
-        milena_server::schemas::complete_topic(node, &mut topic);
+        milena_server::registry::complete_topic(node, &mut topic);
     }
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
     let Ok(answer) = node.submit((7, request), CONTROLLER_TIMEOUT).await else { return false };

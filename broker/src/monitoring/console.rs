@@ -12,7 +12,7 @@ use milena_protocol::principal::Principal;
 use milena_server::node::Node;
 use milena_tls::Tls;
 
-use super::keys::{self, Defaults, flag, invalid, value};
+use crate::port_keys::{self, Defaults, flag, invalid, is_secured, value};
 
 const LISTENER: &str = "console.listener";
 const LISTENER_NAME: &str = "console.listener.name";
@@ -65,7 +65,7 @@ impl ConsolePort {
         own.extend(listener.protocol.uses_tls().then(|| ("security.protocol".to_owned(), "SSL".to_owned())));
         let settings = Settings::read(&own)
             .map_err(|error| format!("the console cannot use {}: {}", listener.name, error.message))?;
-        let tls = keys::tls(
+        let tls = port_keys::tls(
             config,
             &address.parse().map_err(|reason: String| invalid(LISTENER, address, &reason))?,
             LISTENER,
@@ -156,17 +156,6 @@ fn own_registry_keys(
         keys.insert("basic.auth.credentials.source".to_owned(), "SASL_INHERIT".to_owned());
     }
     Some(keys)
-}
-
-/// Whether the node has SASL, client certificates or an authorizer anywhere.
-pub(super) fn is_secured(config: &ServerConfig) -> bool {
-    let asks_for_certificates = |keys: BTreeMap<String, String>| {
-        keys.get("ssl.client.auth").is_some_and(|wish| !wish.trim().eq_ignore_ascii_case("none"))
-    };
-    let mut with_tls = config.listeners.iter().chain(&config.controller_listeners).filter(|it| it.protocol.uses_tls());
-    config.authorizer.is_some()
-        || config.sasl_listeners().next().is_some()
-        || with_tls.any(|listener| asks_for_certificates(of_listener(&config.static_config, &listener.name)))
 }
 
 /// Returns the listener in `console.listener.name`. Otherwise prefers a SASL listener if a login is needed, one with

@@ -10,8 +10,8 @@ use milena_http::Address;
 use milena_metrics::{Allowlist, Dialect, Rules};
 
 use super::console::ConsolePort;
-use super::keys::{Defaults, choice, flag, invalid, tls, value};
-use super::registry::RegistryPort;
+use crate::port_keys::{Defaults, choice, flag, invalid, tls, value};
+use crate::registry::RegistryPort;
 
 const METRICS_LISTENER: &str = "metrics.listener";
 const DEFAULT_METRICS_LISTENER: &str = "http://127.0.0.1:9404";

@@ -35,7 +35,7 @@ pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watch
     let port = Arc::new(Port::new(Arc::clone(watched), dialect, detail, origin));
     // The write timeout is short, because a stalled scraper keeps the others waiting.
     let limits = Limits { write_time: Duration::from_secs(5), ..Limits::default() };
-    let served = keys::tls(config, &address, "metrics.listener").and_then(|tls| {
+    let served = port_keys::tls(config, &address, "metrics.listener").and_then(|tls| {
         let bound = Bound::new(&address.host, address.port, tls);
         let bound = bound
             .or_else(|error| if origin == Origin::Default { Bound::new(&address.host, 0, None) } else { Err(error) });

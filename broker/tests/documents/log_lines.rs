@@ -7,7 +7,7 @@ use super::{files, in_workspace};
 const PAGE: &str = "docs/log-lines.md";
 
 /// Folders with code that does not run in a node.
-const NOT_IN_A_NODE: [&str; 5] = ["tests", "examples", "fuzz", "sim", "tools"];
+const NOT_IN_A_NODE: [&str; 4] = ["tests", "examples", "testing", "tools"];
 
 /// A line in the first column of a table.
 #[derive(Debug)]

@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Decodable;
 use milena::handlers::APIS;
 use milena_protocol::compression::{Codec, Level, compress};
+use milena_protocol::definitions::{self, sample};
 use milena_protocol::records::BatchBuilder;
-use milena_protocol::schema::{self, sample};
 
 use crate::client::{frame, topic_name};
 use crate::harness::{MIB, TOPIC, Target, batch_around, memory_of, uvarint};
@@ -115,7 +115,7 @@ fn cve_2026_111108_elements_cost_what_the_frame_pays_for() {
     let target = Target::start();
     let ((), memory) = memory_of(|| {
         for api in APIS {
-            let message = schema::request(api.key).expect("every API is in the table");
+            let message = definitions::request(api.key).expect("every API is in the table");
             let body = sample::dense(message, api.max, 1_000_000, 0).bytes;
             if api.key != ApiKey::Fetch as i16 {
                 _ = target.ask_with(api.key, api.max, &body);
@@ -151,7 +151,7 @@ fn cve_2026_111115_a_million_tagged_fields_are_not_kept() {
 fn cve_2026_83525_empty_collections_are_answered_by_every_api() {
     let target = Target::start();
     for api in APIS {
-        let message = schema::request(api.key).expect("every API is in the table");
+        let message = definitions::request(api.key).expect("every API is in the table");
         for version in api.min..=api.max {
             let empty = sample::dense(message, version, 0, 0).bytes;
             let one_without_inner = sample::dense(message, version, 1, 0).bytes;

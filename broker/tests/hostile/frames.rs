@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ApiKey;
 use milena::handlers::APIS;
-use milena_protocol::schema::{self, sample};
+use milena_protocol::definitions::{self, sample};
 
 use crate::client::{encoded, frame, topic_name};
 use crate::harness::{MIB, Random, Target, memory_of, uvarint};
@@ -29,14 +29,14 @@ fn poke(address: SocketAddr, frame: &[u8]) {
 /// Has several clients send what `bodies` makes for every API and version; the number of frames.
 fn poke_everything(
     address: SocketAddr,
-    bodies: impl Fn(&'static schema::Message, i16) -> Vec<Vec<u8>> + Sync,
+    bodies: impl Fn(&'static definitions::Message, i16) -> Vec<Vec<u8>> + Sync,
 ) -> usize {
     let versions: Vec<(i16, i16)> =
         APIS.iter().flat_map(|api| (api.min..=api.max).map(|version| (api.key, version))).collect();
     let work = |client: usize| {
         let mut sent = 0;
         for &(key, version) in versions.iter().skip(client).step_by(CLIENTS) {
-            let message = schema::request(key).expect("every API is in the table");
+            let message = definitions::request(key).expect("every API is in the table");
             for body in bodies(message, version) {
                 poke(address, &frame(key, version, &body));
                 sent += 1;

@@ -225,8 +225,9 @@ async fn a_controller_that_kafka_formatted_without_voters_joins_the_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_controller_that_kafka_4_4_formatted_without_voters_joins_the_others() {
-    let snapshot =
-        include_bytes!("../../adoption/tests/kraft/golden/4.4.0-formatted/00000000000000000000-0000000000.checkpoint");
+    let snapshot = include_bytes!(
+        "../../logic/adoption/tests/kraft/golden/4.4.0-formatted/00000000000000000000-0000000000.checkpoint"
+    );
     Box::pin(check_joins_with("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", snapshot)).await;
 }
 

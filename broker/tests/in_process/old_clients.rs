@@ -11,9 +11,9 @@ use milena::handlers::APIS;
 use milena_coordinator::CoordinatorRecord;
 use milena_coordinator::group::record::GroupRecord;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
+use milena_protocol::definitions::{self, sample};
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::{BatchBuilder, records};
-use milena_protocol::schema::{self, sample};
 use milena_protocol::{Codec, Level, guard, legacy};
 
 use crate::client::{Client, PATIENCE};
@@ -285,7 +285,7 @@ async fn every_old_version_of_every_api_is_answered_whole() {
             APIS.iter().flat_map(|api| (api.min..legacy::floor(api.key).unwrap()).map(|version| (api.key, version)));
         let mut asked = 0;
         for (key, version) in old {
-            let message = schema::request(key).unwrap();
+            let message = definitions::request(key).unwrap();
             for seed in 0..10 {
                 let mut body = sample::message(message, version, seed).bytes;
                 match key {

@@ -15,7 +15,7 @@ use milena::replica::partition::{
 };
 use milena_metadata::record::LEADER_RECOVERED;
 use milena_metadata::{MetadataImage, PartitionRegistration};
-use milena_partition::{FollowerFetch, Settings};
+use milena_partition_core::{FollowerFetch, Settings};
 use milena_protocol::TopicPartition;
 use milena_protocol::records::BatchBuilder;
 use milena_storage::disk::Crash;

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use crate::client::Client;
 use crate::support::{self, milena, until_true};
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tls/testdata");
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/base/tls/testdata");
 const JWKS: &str = include_str!("../../../compat-tests/oauth/jwks.json");
 const TOKENS: &str = include_str!("../../../compat-tests/oauth/tokens.txt");
 const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";

@@ -10,7 +10,7 @@ use milena_test_nodes::{Process, free_port};
 use tempfile::{NamedTempFile, TempDir};
 
 /// The working directory of nodes and tools.
-pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tls/testdata");
+pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/base/tls/testdata");
 
 const TRUST: &str = "ssl.truststore.location=ca.jks | ssl.keystore.type=PEM";
 pub(crate) const MUTUAL: &str = "listener.security.protocol.map=BROKER:SSL,CONTROLLER:SSL | ssl.client.auth=required";

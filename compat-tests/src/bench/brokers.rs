@@ -310,7 +310,7 @@ fn spawn(program: &Program, dir: &Path, first_port: u16, cores: &str) -> Outcome
     let log = File::create(dir.join("broker.log"))?;
     let mut command = program.command_on(cores, "kafka.Kafka");
     // Milena trusts the S3 server of W60. A JVM that is started without Kafka's script ignores the variable.
-    let trust = format!("{}/broker/tls/testdata/ca.jks", workspace().display());
+    let trust = format!("{}/broker/base/tls/testdata/ca.jks", workspace().display());
     command.env(
         "KAFKA_OPTS",
         format!("-Djavax.net.ssl.trustStore={trust} -Djavax.net.ssl.trustStorePassword=store-secret"),
@@ -375,7 +375,7 @@ fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
 
 /// The path of a certificate that the tests use, too.
 pub(crate) fn pem_file(name: &str) -> String {
-    format!("{}/broker/tls/testdata/{name}.pem", workspace().display())
+    format!("{}/broker/base/tls/testdata/{name}.pem", workspace().display())
 }
 
 /// The ports of one node.

@@ -374,7 +374,7 @@ mod tests {
 
     #[test]
     fn the_quiet_period_is_that_of_the_command() {
-        let api = include_str!("../../../broker/mirror/src/api.rs").replace('_', "");
+        let api = include_str!("../../../broker/logic/mirror/src/api.rs").replace('_', "");
         assert!(api.contains(&format!("const QUIETMS: i64 = {};", QUIET.as_millis())));
     }
 }

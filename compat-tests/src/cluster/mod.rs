@@ -27,7 +27,7 @@ pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 pub(crate) type Config = &'static [(&'static str, &'static str)];
 
 /// The folder of keystores and truststores for tests; `(stores)` in a setting.
-pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/tls/testdata");
+pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/base/tls/testdata");
 
 /// The key that names the directory of tiered storage. Three nodes share that of the first.
 const TIER_DIR: &str = "rsm.config.dir";

@@ -247,7 +247,7 @@ impl Drop for Store {
 
 /// `compat object-store`: prints the lines of `server.properties` and an empty line, and serves until standard input ends.
 pub(crate) fn serve(tools: &Tools, round_trip: Duration, has_tls: bool) -> Outcome {
-    let (port, pem) = (free_port()?, concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/tls/testdata/broker.pem"));
+    let (port, pem) = (free_port()?, concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/base/tls/testdata/broker.pem"));
     let https = [format!("-s3.port.https={port}"), format!("-s3.key.file={pem}"), format!("-s3.cert.file={pem}")];
     let mut store = Store::start_with(tools, Kind::S3, if has_tls { &https } else { &[] })?;
     if has_tls {

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::schema::{Field, Message, Type};
+use crate::definitions::{Field, Message, Type};
 
 /// Sizes of kafka-protocol's fields in memory. Its `StrBytes` and `Bytes` are four words, null or not.
 const SLICE_BYTES: u32 = 32;

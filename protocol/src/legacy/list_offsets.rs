@@ -121,8 +121,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::definitions::sample;
     use crate::guard;
-    use crate::schema::sample;
     use crate::test_support::old_golden;
 
     #[test]

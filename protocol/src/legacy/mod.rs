@@ -21,8 +21,8 @@ use bytes::{Bytes, BytesMut};
 pub use self::message_set::{Magic, MessageSetError, MessageView, messages};
 pub use self::message_set_builder::MessageSetBuilder;
 pub use self::message_set_down::{DOWN_CONVERTED_BYTES_MAX, DownConvertError, DownConverted, down_convert};
+use crate::definitions;
 use crate::guard::{self, GuardError};
-use crate::schema;
 
 /// Why a body cannot be brought to another version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +66,7 @@ pub enum LegacyError {
 
 /// The lowest version of an API that the crate reads and writes.
 pub fn floor(api_key: i16) -> Option<i16> {
-    schema::request(api_key).map(|message| message.current_versions.first)
+    definitions::request(api_key).map(|message| message.current_versions.first)
 }
 
 /// Whether the crate does not know this version because it is too old.
@@ -88,7 +88,7 @@ fn raise(
     body: &[u8],
     collected: Option<&mut transcode::Collected>,
 ) -> Result<Bytes, LegacyError> {
-    let message = schema::request(api_key).ok_or(LegacyError::UnknownVersion { api_key, version })?;
+    let message = definitions::request(api_key).ok_or(LegacyError::UnknownVersion { api_key, version })?;
     let decoded = guard::measure(api_key, version, body)?.decoded_bytes;
     let limit = guard::decoded_limit(body.len());
     let mut raised = BytesMut::with_capacity(body.len().min(limit));
@@ -107,7 +107,7 @@ fn raise(
 /// [`LegacyError::Lost`] if the old version cannot say what the answer says.
 pub fn lower_response(api_key: i16, version: i16, body: &[u8], buffer: &mut BytesMut) -> Result<(), LegacyError> {
     let unknown = LegacyError::UnknownVersion { api_key, version };
-    let message = schema::response(api_key).ok_or(unknown)?;
+    let message = definitions::response(api_key).ok_or(unknown)?;
     transcode::rewrite(message, message.current_versions.first, version, body, buffer, usize::MAX, None)
 }
 

@@ -31,7 +31,7 @@ pub fn decode_request(body: &[u8], version: i16) -> Result<(OffsetCommitRequest,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schema::sample;
+    use crate::definitions::sample;
     use crate::test_support::old_golden;
 
     #[test]

@@ -4,7 +4,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message as _};
 use proptest::prelude::*;
 
 use super::*;
-use crate::schema::{Field, Kind, Message, messages, sample};
+use crate::definitions::{Field, Kind, Message, messages, sample};
 use crate::test_support::old_golden;
 
 const SEEDS: u64 = 50;
@@ -55,7 +55,7 @@ fn old_versions_and_floors_have_no_tagged_fields_and_no_nullable_structs() {
     fn plain(fields: &[Field], version: i16) -> bool {
         fields.iter().filter(|field| field.versions.contains(version)).all(|field| {
             field.tag_in(version).is_none()
-                && (field.kind != schema::Type::Struct || field.is_array)
+                && (field.kind != definitions::Type::Struct || field.is_array)
                 && plain(&field.fields, version)
         })
     }

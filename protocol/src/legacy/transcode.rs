@@ -11,7 +11,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 
 use super::LegacyError;
-use crate::schema::{Field, Message, Type};
+use crate::definitions::{Field, Message, Type};
 use crate::wire::put_uvarint;
 
 /// A field that only the source has and whose values are wanted.

@@ -436,8 +436,8 @@ mod tests {
         txn_offset_commit, write_txn_markers,
     };
     use super::*;
-    use crate::schema::sample::{self, Sample, SiteKind};
-    use crate::schema::{self, Message};
+    use crate::definitions::sample::{self, Sample, SiteKind};
+    use crate::definitions::{self, Message};
 
     #[test]
     fn a_declared_struct_has_its_defaults() {
@@ -484,8 +484,8 @@ mod tests {
     fn check<R: Request>() {
         assert_eq!(crate::api::valid_versions(R::KEY), Some(R::VERSIONS.min..=R::VERSIONS.max));
         for version in R::VERSIONS.min..=R::VERSIONS.max {
-            check_message::<R>(schema::request(R::KEY).unwrap(), version);
-            check_message::<R::Response>(schema::response(R::KEY).unwrap(), version);
+            check_message::<R>(definitions::request(R::KEY).unwrap(), version);
+            check_message::<R::Response>(definitions::response(R::KEY).unwrap(), version);
         }
     }
 

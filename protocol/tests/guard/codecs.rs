@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
-use milena_protocol::schema;
+use milena_protocol::definitions;
 
 use crate::allocations::allocated_by;
 
@@ -17,8 +17,8 @@ pub(crate) struct Codec {
 }
 
 impl Codec {
-    pub(crate) fn message(&self) -> &'static schema::Message {
-        let find = if self.is_request { schema::request } else { schema::response };
+    pub(crate) fn message(&self) -> &'static definitions::Message {
+        let find = if self.is_request { definitions::request } else { definitions::response };
         find(self.api_key).unwrap_or_else(|| panic!("the table lacks key {}", self.api_key))
     }
 

@@ -7,8 +7,8 @@ mod honest;
 
 use bytes::Bytes;
 use codecs::Codec;
+use milena_protocol::definitions::{self, Kind, sample};
 use milena_protocol::guard::{self, GuardError};
-use milena_protocol::schema::{self, Kind, sample};
 use proptest::prelude::*;
 
 const SEEDS: u64 = 12;
@@ -80,7 +80,7 @@ fn hostile_variants_are_refused_or_decode_within_their_bound() {
 
 #[test]
 fn versions_that_only_we_serve_survive_hostile_variants_too() {
-    for message in schema::messages().iter().filter(|message| message.kind == Kind::Request) {
+    for message in definitions::messages().iter().filter(|message| message.kind == Kind::Request) {
         let api_key = message.key.unwrap();
         for version in message.versions.iter() {
             let sample = sample::message(message, version, 7);
@@ -97,7 +97,7 @@ fn versions_that_only_we_serve_survive_hostile_variants_too() {
 
 #[test]
 fn records_and_data_pass_by_their_names() {
-    for message in schema::messages() {
+    for message in definitions::messages() {
         for version in message.versions.iter() {
             let sample = sample::message(message, version, 11);
             if let Err(error) = guard::check_named(message.name, version, &sample.bytes) {
@@ -180,7 +180,7 @@ fn the_table_and_the_crate_agree_on_versions() {
     for codec in codecs::all() {
         let message = codec.message();
         let header_version =
-            if codec.is_request { schema::request_header_version } else { schema::response_header_version };
+            if codec.is_request { definitions::request_header_version } else { definitions::response_header_version };
         assert_eq!(codec.versions.min, message.current_versions.first, "{}", message.name);
         assert!(codec.versions.max <= message.current_versions.last, "{}", message.name);
         for version in codec.versions() {

@@ -7,7 +7,7 @@ pub(super) type Attributes = BTreeMap<String, String>;
 /// All subjects: `topic key retention.ms`, `api Fetch on brokers`, `message FetchRequest`.
 pub(super) type Facts = BTreeMap<String, Attributes>;
 
-/// Reads lines of subject, attribute and value between tabs, and a table of messages as `cargo xtask schema` writes it.
+/// Reads lines of subject, attribute and value between tabs, and a table of messages as `cargo xtask definitions` writes it.
 pub(super) fn parse(printed: &str, table: &str) -> Result<Facts, String> {
     let mut facts = Facts::new();
     let mut add = |subject: &str, attribute: &str, value: &str| {
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn every_line_of_the_committed_table_is_a_fact() {
-        let table = include_str!("../../../protocol/src/schema/table.txt");
+        let table = include_str!("../../../protocol/src/definitions/table.txt");
         let facts = parse("", table).unwrap();
         let lines = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         assert_eq!(facts.values().map(Attributes::len).sum::<usize>(), lines.count());

@@ -49,13 +49,13 @@ pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
 pub(super) fn sources(gate: &mut Gate, _: &mut Setup) -> Outcome {
     release::check_workflows(gate);
     let lints = cargo(["clippy", "--package=milena-container-tests", "--all-features", "--", "-D", "warnings"]);
-    let mut fuzz = cargo(["clippy", "--locked", "--manifest-path=broker/fuzz/Cargo.toml", "--all-features"]);
+    let mut fuzz = cargo(["clippy", "--locked", "--manifest-path=broker/testing/fuzz/Cargo.toml", "--all-features"]);
     fuzz.args(["--target-dir=target/fuzz", "--", "-D", "warnings"]);
 
     let others = [
         job("every difference from Kafka's definitions has a reason", xtask(&["kafka-diff"])),
         job("lints of the tests with Testcontainers", lints),
-        job("lints of broker/fuzz", fuzz),
+        job("lints of broker/testing/fuzz", fuzz),
     ];
     gate.checks_side_by_side(others.into_iter().chain(lints_and_documentation()).collect(), 1, |_, _| true);
     Ok(())

@@ -28,8 +28,8 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf],
         input: TestBuild,
-        covers: "protocol broker/server broker/coordinator broker/share broker/net broker/tls broker/sasl broker/config broker/storage \
-                 broker/replica controller/metadata compat-tests/src/scenarios compat-tests/src/raw compat-tests/src/cluster \
+        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/share broker/base/net broker/base/tls broker/base/sasl broker/node/config broker/node/storage \
+                 broker/node/replica controller/metadata compat-tests/src/scenarios compat-tests/src/raw compat-tests/src/cluster \
                  compat-tests/src/runner compat-tests/src/context compat-tests/src/compare \
                  compat-tests/src/differential compat-tests/recorded compat-tests/deviations compat-tests/java compat-tests/javascript compat-tests/python",
         minutes: 10,
@@ -46,8 +46,8 @@ pub(crate) const PARTS: &[Part] = &[
             Root, Shm, Time,
         ],
         input: TestBuild,
-        covers: "protocol/src/schema broker/server broker/src broker/console broker/doctor broker/metrics broker/http broker/client broker/tools broker/rebalance \
-                 broker/sasl broker/registry broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/ \
+        covers: "protocol/src/definitions broker/node/server broker/src broker/clients/console broker/clients/doctor broker/base/metrics broker/base/http broker/clients/client broker/clients/tools broker/clients/rebalance \
+                 broker/base/sasl broker/logic/registry broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/ \
                  compat-tests/javascript/identity_provider",
         minutes: 20,
         steps: &[Call("the tests that `cargo test` ignores", steps::ignored_tests), Run(&["compat guides --all"])],
@@ -57,7 +57,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Faults, Kafka],
         input: TestBuild,
-        covers: "broker/storage broker/partition broker/replica broker/server broker/coordinator broker/share controller \
+        covers: "broker/node/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator broker/logic/share controller \
                  compat-tests/src/testbed compat-tests/src/cluster_faults compat-tests/src/faults compat-tests/src/crash \
                  compat-tests/src/soak compat-tests/src/copiers compat-tests/src/distant compat-tests/src/full_cluster \
                  compat-tests/src/reassignments compat-tests/src/share_failover compat-tests/src/streams_failover",
@@ -93,7 +93,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Kafka3, OldKafkas],
         input: TestBuild,
-        covers: "broker/adoption broker/zookeeper broker/storage broker/coordinator broker/server broker/src/cli controller \
+        covers: "broker/logic/adoption broker/base/zookeeper broker/node/storage broker/logic/coordinator broker/node/server broker/src/cli controller \
                  compat-tests/src/moving compat-tests/src/zookeeper compat-tests/java",
         minutes: 25,
         steps: &[Run(&["compat moving --all", "compat moving --planted", "compat zookeeper"])],
@@ -103,8 +103,8 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka],
         input: TestBuild,
-        covers: "protocol broker/storage broker/partition broker/replica broker/server broker/coordinator controller \
-                 broker/mirror xtask/src/alone compat-tests/src/mirroring/upgrade compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
+        covers: "protocol broker/node/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator controller \
+                 broker/logic/mirror xtask/src/alone compat-tests/src/mirroring/upgrade compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
         minutes: 35,
         steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
     },
@@ -113,7 +113,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Curl, Faults, Kafka, Kafka3, OldKafkas, FranzGo],
         input: TestBuild,
-        covers: "broker/mirror broker/server/src/mirror broker/replica broker/storage broker/tools broker/client controller/metadata \
+        covers: "broker/logic/mirror broker/node/server/src/mirror broker/node/replica broker/node/storage broker/clients/tools broker/clients/client controller/metadata \
                  compat-tests/src/mirroring compat-tests/go compat-tests/java",
         minutes: 30,
         steps: &[Run(&[
@@ -127,7 +127,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Seaweedfs, Emulators],
         input: TestBuild,
-        covers: "broker/tier broker/store broker/replica broker/storage compat-tests/src/tiering",
+        covers: "broker/logic/tier broker/base/object-store broker/node/replica broker/node/storage compat-tests/src/tiering",
         minutes: 5,
         steps: &[Run(&[
             "compat tiering --all",
@@ -140,7 +140,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, SchemaClients, FranzGo],
         input: TestBuild,
-        covers: "broker/schema broker/registry broker/src/monitoring broker/server/src/schema broker/client broker/http \
+        covers: "broker/logic/schema broker/logic/registry broker/src/registry broker/src/port_keys broker/node/server/src/registry broker/clients/client broker/base/http \
                  compat-tests/src/schemas compat-tests/schemas compat-tests/go compat-tests/java compat-tests/python",
         minutes: 5,
         steps: &[Run(&["compat schemas --all"])],
@@ -150,7 +150,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Applications],
         input: TestBuild,
-        covers: "protocol broker/server broker/coordinator broker/partition broker/replica broker/storage controller \
+        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/partition-core broker/node/replica broker/node/storage controller \
                  compat-tests/src/applications compat-tests/src/testbed compat-tests/applications",
         minutes: 5,
         steps: &[Run(&["compat applications"])],
@@ -160,7 +160,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kcat, Faults, Kubernetes],
         input: TestBuild,
-        covers: "docker broker/src broker/config compat-tests/src/kubernetes",
+        covers: "docker broker/src broker/node/config compat-tests/src/kubernetes",
         minutes: 15,
         steps: &[Run(&["compat kubernetes --all"])],
     },
@@ -169,7 +169,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, KafkaTests, Root],
         input: TestBuild,
-        covers: "protocol broker/server broker/coordinator broker/share broker/replica broker/config controller/metadata \
+        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/share broker/node/replica broker/node/config controller/metadata \
                  compat-tests/kafka-tests xtask/src/kafka_tests",
         minutes: 25,
         steps: &[Run(&["xtask kafka-tests"])],

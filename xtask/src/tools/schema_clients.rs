@@ -15,9 +15,9 @@ const PYTHON_FILES: [&str; 4] = [
     "compat-tests/python/schemas.py",
     "compat-tests/python/schema_samples.py",
     "compat-tests/python/schema_round_trip.py",
-    "broker/schema/src/protobuf/golden/record.py",
+    "broker/logic/schema/src/protobuf/golden/record.py",
 ];
-/// The version of Java's Avro in `broker/schema/src/avro/golden/record.sh`.
+/// The version of Java's Avro in `broker/logic/schema/src/avro/golden/record.sh`.
 const AVRO_VERSION: &str = "1.12.2";
 /// Confluent's client is not on Maven Central, but Flink's jar has a copy. Confluent parses Protobuf with Wire.
 const JARS: [(&str, &str, &str); 3] = [
@@ -92,11 +92,13 @@ impl Tools {
             .args(["-d", "avro", "-cp"])
             .arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*:schema-clients-java/libs/*"));
         javac.arg(workspace().join("compat-tests/java/SchemaRoundTrip.java"));
-        run(javac.arg(workspace().join("broker/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
+        run(javac.arg(workspace().join("broker/logic/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
 
         let sources = workspace().join("compat-tests");
         let program = self.dir.join(format!("typescript-{TYPESCRIPT_VERSION}/node_modules/.bin/tsc"));
-        run(Command::new(&program).arg("--project").arg(workspace().join("broker/console/assets/jsconfig.json")))?;
+        run(Command::new(&program)
+            .arg("--project")
+            .arg(workspace().join("broker/clients/console/assets/jsconfig.json")))?;
         // TypeScript finds packages only above the file.
         for (folder, file) in [("schema-clients", "schemas.js"), ("oidc-provider", "identity_provider.mjs")] {
             fs::copy(sources.join("javascript").join(file), self.dir.join(folder).join(file))?;

@@ -114,7 +114,8 @@ pub(crate) const OF_OTHER_SERVERS: [&str; 5] =
 
 /// Returns every route of the list `PAGES` or `ACTIONS` in the source.
 pub(crate) fn routes(list: &str) -> Vec<&'static str> {
-    let source = include_str!("../../../console/src/pages/mod.rs").split_once(&format!("const {list}")).unwrap().1;
+    let source =
+        include_str!("../../../clients/console/src/pages/mod.rs").split_once(&format!("const {list}")).unwrap().1;
     let routes: Vec<_> = source.split_once("};").unwrap().0.split('"').skip(1).step_by(2).collect();
     assert!(routes.len() > 10);
     routes

@@ -39,7 +39,9 @@ fn counters_equal_what_the_clients_did_and_every_query_has_data() {
     prometheus.until(&format!("{} == 18", of_orders("kafka_topic_partition_in_sync_replica")));
     prometheus.until("count(kafka_consumergroup_lag{consumergroup='shop'}) == 6 and count(kafka_broker_info) == 3");
 
-    for line in include_str!("../../../metrics/tests/strimzi-names.txt").lines().filter(|line| !line.starts_with('#')) {
+    for line in
+        include_str!("../../../base/metrics/tests/strimzi-names.txt").lines().filter(|line| !line.starts_with('#'))
+    {
         prometheus.until(line.split('{').next().unwrap());
     }
     let dashboard: Value = serde_json::from_str(include_str!("../../../../docs/monitoring/dashboard.json")).unwrap();

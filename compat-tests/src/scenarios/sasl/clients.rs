@@ -32,14 +32,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { reference: Release::V3_9_1, ..with("secured/kcat", SECURED, kcat).with_clients() },
 ];
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/tls/testdata");
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/base/tls/testdata");
 
 const SECURED: Config = &[
     ("(listeners)", "USERS:SASL_SSL,MUTUAL:SSL"),
     ("inter.broker.listener.name", "MUTUAL"),
     ("ssl.keystore.type", "PEM"),
-    ("ssl.keystore.location", "(sources)/broker/tls/testdata/broker.pem"),
-    ("ssl.truststore.location", "(sources)/broker/tls/testdata/ca.jks"),
+    ("ssl.keystore.location", "(sources)/broker/base/tls/testdata/broker.pem"),
+    ("ssl.truststore.location", "(sources)/broker/base/tls/testdata/ca.jks"),
     ("ssl.client.auth", "required"),
     ("ssl.principal.mapping.rules", "RULE:CN=([a-z]+).*/$1/"),
     ("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512"),

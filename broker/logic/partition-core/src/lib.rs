@@ -1,0 +1,42 @@
+//! One partition on one broker as a pure state machine: its role, epochs, log position, in-sync replicas and high watermark.
+//!
+//! ```text
+//!  metadata ──┐                      ┌── Effects: start an epoch, move the high watermark, sync, AlterPartition
+//!  the log  ──┼──> PartitionCore ────┼── Published: the one copy that readers and waiting requests look at
+//!  fetches  ──┘                      └── FollowerAction: append, truncate or start anew
+//! ```
+//!
+//! The caller owns the log. It calls the core under the log's append lock, and after every change of the log it reports the
+//! new position with [`PartitionCore::on_log`]. The core never reads the log, so nothing can wait here.
+//!
+//! Source: `kafka.cluster.Partition`, `kafka.cluster.Replica`, `AbstractFetcherThread`; KIP-101, 279, 320, 497, 595, 841,
+//! 903, 966. Absent: IO, clocks, threads, sockets. `broker/testing/sim-partition` runs several cores against each other.
+
+mod alter_partition;
+mod context;
+mod fetch_row;
+mod follower;
+mod in_sync;
+mod leader;
+mod log_tail;
+mod partition_core;
+mod planted;
+mod published;
+mod reading;
+mod refused_batches;
+mod remote_replica;
+mod sequence_gaps;
+
+pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
+pub use context::{Context, Settings};
+pub use fetch_row::{FetchPosition, FetchRow};
+pub use follower::{FetchAnswer, FetchedBatches, FollowerAction, FollowerFetch};
+pub use leader::ClientMetadata;
+pub use log_tail::log_tail;
+pub use partition_core::{Effects, PartitionCore};
+pub use planted::{Bug, Planted};
+pub use published::{AckWait, Published, Refusal, Standing};
+pub use reading::{ReadPosition, read_position};
+pub use refused_batches::RefusedBatches;
+pub use remote_replica::FollowerLog;
+pub use sequence_gaps::{SEQUENCE_GAPS_MS, is_after};

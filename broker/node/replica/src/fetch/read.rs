@@ -1,0 +1,403 @@
+//! The one way to read records: partitions, offsets, byte limits and a deadline go in, checked chunks come out.
+//!
+//! A read returns at once if there is nothing to wait for, if enough bytes are there, or if a partition has something to tell.
+//! Otherwise it waits, without polling, for bytes or its deadline. It plans only the partitions that are due in its
+//! [`Slots`]; test builds check the others against a full plan.
+//! It knows no request, permission or error code.
+//! Source: `ReplicaManager.fetchMessages`, `DelayedFetch`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_partition_core::ClientMetadata;
+use milena_protocol::Timestamp;
+use milena_protocol::file_range::{Chunk, FileRange};
+use milena_protocol::record_batch::BatchHeader;
+use milena_storage::batch_headers;
+use tokio::time::{Instant, timeout_at};
+
+use super::slots::{Offsets, Position, Sent, Slots, Wanted};
+use super::warm;
+use crate::metrics::traffic::Counted;
+use crate::replica::host::Host;
+use crate::replica::partition::{
+    Check, FetchSpec, Fetched, Found, Isolation, LocalRange, Partition, PartitionError, Refusal,
+};
+
+/// A partition that the reader may read.
+pub type Readable = Result<Arc<Partition>, Failure>;
+
+/// A consumer's read of many partitions.
+pub struct Read<'a> {
+    /// Finds each of the partitions, before each of its plans.
+    pub find: &'a (dyn Fn(&[&Wanted]) -> Vec<Readable> + Sync),
+    /// Whose records.
+    pub isolation: Isolation,
+    /// Which replicas may serve it.
+    pub source: Source<'a>,
+    /// The read waits for this many bytes.
+    pub min_bytes: i32,
+    /// The limit of all partitions together. The first batch may exceed it.
+    pub max_bytes: i32,
+    /// If set, each partition has a row, at least one batch, and this further limit. The caller then keeps to `max_bytes` itself.
+    pub each_bytes_max: Option<i32>,
+    /// How long it may wait.
+    pub wait: Wait,
+    /// This broker.
+    pub host: &'a Host,
+}
+
+/// Which replicas serve a consumer.
+#[derive(Clone, Copy, Debug)]
+pub enum Source<'a> {
+    /// Only the leader.
+    Leader,
+    /// Followers, too. If the client is given, a leader may name a replica that is nearer to it.
+    AnyReplica(Option<ClientMetadata<'a>>),
+}
+
+/// How long a read may wait.
+#[derive(Clone, Copy, Debug)]
+pub struct Wait {
+    /// What the reader has asked for.
+    pub max_ms: i32,
+    /// When the wait ends; `None` for at once.
+    pub deadline: Option<Instant>,
+}
+
+/// The result for one partition.
+#[derive(Debug)]
+pub struct Row {
+    /// Its index in the [`Slots`].
+    pub slot: usize,
+    /// What the reader has asked for.
+    pub wanted: Wanted,
+    /// The partition, if this broker has it.
+    pub partition: Option<Arc<Partition>>,
+    /// Its offsets, and what it has for the reader.
+    pub outcome: Result<Fetched, Failure>,
+    /// The records, checked and in the page cache.
+    pub records: Option<Chunk>,
+}
+
+/// What the partitions so far have left of an answer.
+struct Room {
+    now: Timestamp,
+    bytes: i32,
+    is_empty: bool,
+}
+
+/// When a fetch plans. A partition that was known before the wait, and is not after it, was deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    First,
+    AfterWait,
+}
+
+/// Why a partition is not read.
+#[derive(Debug)]
+pub enum Failure {
+    /// The reader may not read the topic.
+    Denied,
+    /// No topic has this id.
+    UnknownTopicId,
+    /// No topic has this name, or it has no such partition.
+    UnknownPartition,
+    /// The reader names a replica id, and is no follower.
+    NoFollower,
+    /// The limit is negative. As in Kafka, that matters only if there is a batch to read.
+    NegativeLimit,
+    /// The partition refuses, or its storage failed.
+    Partition(PartitionError),
+    /// An old consumer cannot be sent the records.
+    Conversion(super::convert::ConvertError),
+}
+
+impl Wait {
+    /// At most `max_ms` from now on.
+    pub fn from_now(max_ms: i32) -> Self {
+        Self { max_ms, deadline: (max_ms > 0).then(|| Instant::now() + Duration::from_millis(max_ms as u64)) }
+    }
+}
+
+impl Row {
+    /// The bytes that are planned and not yet checked.
+    pub fn planned_bytes(&self) -> usize {
+        self.outcome.as_ref().map_or(0, |fetched| fetched.found.bytes())
+    }
+
+    /// Whether the reader may see the partition in the metadata, or could when the read began.
+    pub fn is_known(&self) -> bool {
+        !matches!(self.outcome, Err(Failure::Denied | Failure::UnknownTopicId | Failure::UnknownPartition))
+    }
+
+    /// Whether the reader must hear of this now. An error ends the wait, unless the partition is unknown.
+    pub fn has_news(&self) -> bool {
+        self.outcome.as_ref().map_or(self.is_known(), |fetched| fetched.found.is_news())
+    }
+
+    /// Whether its records are on their way from the tier.
+    fn is_downloading(&self) -> bool {
+        matches!(self.outcome, Ok(Fetched { found: Found::Downloading, .. }))
+    }
+
+    /// What it has for the reader.
+    pub fn sent(&self) -> Sent {
+        let has_news = self.outcome.as_ref().map_or(true, |fetched| fetched.found.is_news());
+        Sent { offsets: self.offsets(), has_records: self.records.is_some(), has_news }
+    }
+
+    fn offsets(&self) -> Option<Offsets> {
+        let Fetched { high_watermark, last_stable_offset, log_start_offset, .. } = *self.outcome.as_ref().ok()?;
+        Some(Offsets { high_watermark, last_stable: last_stable_offset, log_start: log_start_offset })
+    }
+
+    /// Whether the consumer is at the end. An offset above the high watermark does not count: a truncation there wakes nobody.
+    fn is_at_end(&self, isolation: Isolation) -> bool {
+        self.outcome.as_ref().is_ok_and(|fetched| {
+            matches!(fetched.found, Found::Nothing)
+                && (fetched.bound(isolation)..=fetched.high_watermark).contains(&self.wanted.position.fetch_offset)
+        })
+    }
+}
+
+impl Room {
+    fn take(&mut self, row: &Row) {
+        let bytes = row.planned_bytes();
+        if row.is_known() {
+            self.bytes = self.bytes.saturating_sub(bytes as i32).max(0);
+        }
+        self.is_empty &= bytes == 0;
+    }
+}
+
+impl Read<'_> {
+    /// Waits for records. Returns a row for each slot that is not quiet, in the order of reading.
+    pub async fn records(&self, slots: &mut Slots, cold: warm::ColdReads) -> Vec<Row> {
+        let mut rows = self.planned(slots).await;
+        for row in &mut rows {
+            let (Ok(fetched), Some(partition)) = (&mut row.outcome, &row.partition) else { continue };
+            let Some(local) = fetched.found.take_local() else { continue };
+            match ready(partition, local, cold).await {
+                Ok(chunk) => row.records = Some(chunk),
+                Err(error) => row.outcome = Err(Failure::Partition(error)),
+            }
+        }
+        rows
+    }
+
+    /// The same with plans instead of records, for a caller that may shorten them.
+    pub async fn planned(&self, slots: &mut Slots) -> Vec<Row> {
+        let mut rows = self.plan_due(slots, Pass::First);
+        // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
+        let mut deadline = self.download_wait(&rows).map(|wait| Instant::now() + wait).or(self.wait.deadline);
+        while let Some(until) = deadline
+            && let Some(missing) = self.missing(&rows, slots.len())
+        {
+            slots.waiter.expect(self.enough_bytes(), missing);
+            // Busy partitions may wake it before each wait. It must still yield, and end in time.
+            tokio::task::consume_budget().await;
+            if timeout_at(until, slots.waiter.woken()).await.is_err() || Instant::now() >= until {
+                deadline = None;
+            }
+            rows = self.plan_due(slots, Pass::AfterWait);
+        }
+        if cfg!(debug_assertions) {
+            self.check_quiet(slots);
+        }
+        rows
+    }
+
+    /// How many more bytes a read of `wanted` would wait for; 0 if it would return at once.
+    pub fn missing_bytes(&self, wanted: &[&Wanted]) -> i64 {
+        let (mut room, found) = (self.room(), wanted.iter().zip((self.find)(wanted)));
+        let rows: Vec<Row> = found.map(|(wanted, found)| self.row(0, wanted, found, &mut room)).collect();
+        self.missing(&rows, rows.len()).unwrap_or(0)
+    }
+
+    /// Waits for records behind those of the last plan, or whatever else the reader must hear of.
+    pub async fn more(&self, slots: &Slots) {
+        let Some(deadline) = self.wait.deadline else { return };
+        slots.waiter.expect(self.enough_bytes(), 1);
+        // Whether woken or late: the caller reads again.
+        let _ = timeout_at(deadline, slots.waiter.woken()).await;
+    }
+
+    /// The plan of one partition, without regard to the others.
+    pub fn spec(&self, position: Position, now: i64) -> FetchSpec {
+        FetchSpec {
+            current_leader_epoch: position.current_leader_epoch,
+            fetch_offset: position.fetch_offset,
+            last_fetched_epoch: position.last_fetched_epoch,
+            max_bytes: position.max_bytes.min(self.each_bytes_max.unwrap_or(i32::MAX)),
+            isolation: self.isolation,
+            min_one_batch: self.each_bytes_max.is_some() || position.max_bytes < 0,
+            now,
+        }
+    }
+
+    /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
+    fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<Row> {
+        let (mut room, mut rows) = (self.room(), Vec::new());
+        slots.waiter.set_count(self.enough_bytes());
+        // As in Kafka, a negative limit fails only the first partition, even if that one is quiet.
+        if self.max_bytes < 0 {
+            slots.plan_all_again();
+        }
+        let due = slots.take_due(self.host.metadata_offset(), room.now);
+        if due.is_empty() {
+            return rows;
+        }
+
+        let found = (self.find)(&due.iter().map(|slot| slots.wanted(*slot)).collect::<Vec<_>>());
+        for (slot, mut found) in due.into_iter().zip(found) {
+            match &found {
+                Ok(partition) => {
+                    partition.fetch_waiters.watch(&slots.waiter, slot);
+                    partition.count(Counted::FetchRequests, slots.take_reads(slot));
+                }
+                Err(Failure::UnknownTopicId | Failure::UnknownPartition)
+                    if pass == Pass::AfterWait && slots.was_known(slot) =>
+                {
+                    found = Err(Failure::Partition(Refusal::Deleted.into()));
+                }
+                Err(_) => _ = slots.take_reads(slot),
+            }
+
+            let row = self.row(slot, slots.wanted(slot), found, &mut room);
+            if let (Some(partition), Ok(Fetched { is_followed: true, .. })) = (&row.partition, &row.outcome) {
+                partition.on_reader_waits(self.wait.max_ms);
+            }
+            let at_end = row.offsets().filter(|_| self.each_bytes_max.is_none() && row.is_at_end(self.isolation));
+            if slots.planned(slot, row.is_known(), at_end) {
+                rows.push(row);
+            }
+        }
+        rows
+    }
+
+    /// Panics if a quiet slot has missed a change.
+    fn check_quiet(&self, slots: &Slots) {
+        let (quiet, metadata_offset) = slots.quiet();
+        let found = (self.find)(&quiet.iter().map(|(slot, _)| slots.wanted(*slot)).collect::<Vec<_>>());
+        let mut room = self.room();
+        for ((slot, offsets), found) in quiet.into_iter().zip(found) {
+            let row = self.row(slot, slots.wanted(slot), found, &mut room);
+            let diverges = matches!(row.outcome, Ok(Fetched { found: Found::Diverging(_), .. }));
+            // Wait for the partition's locks first: by then it has reported any change.
+            let holds = (row.offsets() == Some(offsets) && !diverges)
+                || row.partition.as_ref().is_some_and(|partition| partition.may_report_later())
+                || slots.waiter.has_changed(slot)
+                || Some(self.host.newest_image().offset) != metadata_offset;
+            assert!(holds, "a fetch has missed a change from {offsets:?} to {:?} for {:?}", row.outcome, row.wanted);
+        }
+    }
+
+    fn row(&self, slot: usize, wanted: &Wanted, found: Readable, room: &mut Room) -> Row {
+        let (outcome, partition) = match found {
+            Ok(partition) => (self.plan(&partition, wanted.position, room), Some(partition)),
+            Err(failure) => (Err(failure), None),
+        };
+        let row = Row { slot, wanted: wanted.clone(), partition, outcome, records: None };
+        room.take(&row);
+        row
+    }
+
+    /// The bytes that end the wait.
+    fn enough_bytes(&self) -> i64 {
+        i64::from(self.min_bytes.min(self.max_bytes))
+    }
+
+    fn room(&self) -> Room {
+        Room { now: self.host.now(), bytes: self.max_bytes, is_empty: true }
+    }
+
+    fn plan(&self, partition: &Partition, position: Position, room: &Room) -> Result<Fetched, Failure> {
+        let mut spec = self.spec(position, room.now);
+        spec.max_bytes = spec.max_bytes.min(room.bytes);
+        spec.min_one_batch |= room.is_empty;
+        let fetched = match &self.source {
+            Source::Leader => partition.fetch(spec),
+            Source::AnyReplica(client) => partition.fetch_from_replica(spec, client.as_ref()),
+        };
+        let fetched = fetched.map_err(Failure::Partition)?;
+        if spec.max_bytes < 0 && fetched.found.bytes() > 0 { Err(Failure::NegativeLimit) } else { Ok(fetched) }
+    }
+
+    /// `remote.fetch.max.wait.ms`, if a partition waits for the tier.
+    fn download_wait(&self, rows: &[Row]) -> Option<Duration> {
+        let remote = self.host.remote.get()?;
+        rows.iter().any(Row::is_downloading).then(|| remote.fetch_wait())
+    }
+
+    /// The bytes to wait for; `None` if the read is to return. Those of its `partitions` that have no row are quiet.
+    fn missing(&self, rows: &[Row], partitions: usize) -> Option<i64> {
+        // No record of another partition waits for a download.
+        let awaits_download = self.download_wait(rows).is_some();
+        let min_bytes = if awaits_download { 1 } else { self.enough_bytes() };
+        let bytes: usize = rows.iter().map(Row::planned_bytes).sum();
+        let is_any_known = partitions > rows.len() || rows.iter().any(Row::is_known);
+        if bytes as i64 >= min_bytes || !is_any_known || rows.iter().any(Row::has_news) {
+            return None;
+        }
+        Some(min_bytes - self.bytes_to_be_had(rows)).filter(|missing| *missing > 0)
+    }
+
+    /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
+    /// or in the tier has a backlog and never waits, whatever its `min_bytes`.
+    fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
+        let bytes = |row: &Row| {
+            let Position { fetch_offset, max_bytes, .. } = row.wanted.position;
+            let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
+            if fetch_offset >= bound || row.is_downloading() {
+                return None;
+            }
+            let partition = row.partition.as_ref()?;
+            let reader = partition.reader();
+            if fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(fetch_offset, bound) {
+                return Some(i64::from(i32::MAX));
+            }
+            let bytes = partition.seek(|reader| reader.bytes_between(fetch_offset, bound)).ok()?;
+            Some((bytes as i64).min(i64::from(max_bytes)))
+        };
+        rows.iter().filter_map(bytes).sum()
+    }
+}
+
+/// Turns a plan into records that can be sent without waiting for the device.
+///
+/// # Errors
+/// The device refused or a batch is damaged, which takes the log dir or the partition offline; or a truncation took the range;
+/// or the cached copy of a tiered chunk is damaged.
+pub async fn checked(partition: &Partition, local: LocalRange) -> Result<Chunk, PartitionError> {
+    ready(partition, local, warm::ColdReads::Verified).await
+}
+
+/// As [`checked`], but ends with a whole batch, and returns the header of that one.
+pub async fn checked_whole(
+    partition: &Partition,
+    local: LocalRange,
+) -> Result<(Chunk, Option<BatchHeader>), PartitionError> {
+    let check = if let Check::Log(check) = &local.check { Some(check.clone()) } else { None };
+    Ok(match checked(partition, local).await? {
+        Chunk::File(range) => match check.and_then(|check| check.last_whole_batch(range.len)) {
+            Some((last, len)) => (Chunk::File(FileRange { len, ..range }), Some(last)),
+            None => (Chunk::File(range), None),
+        },
+        Chunk::Bytes(bytes) => {
+            let (last, len) =
+                batch_headers(&bytes).fold((None, 0), |(_, len), it| (Some(it), len + it.size_in_bytes()));
+            (Chunk::Bytes(bytes.slice(..len)), last)
+        }
+    })
+}
+
+async fn ready(partition: &Partition, local: LocalRange, cold: warm::ColdReads) -> Result<Chunk, PartitionError> {
+    let LocalRange { range, check, just_written, cuts } = local;
+    match check {
+        Check::Log(check) => {
+            warm::ready(range, just_written, check, cold).await.map_err(|error| error.take_offline(partition, cuts))
+        }
+        Check::Tier(chunk) => Ok(Box::pin(chunk.check(&range)).await.map(|()| Chunk::File(range))?),
+    }
+}

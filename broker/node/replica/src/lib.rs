@@ -1,0 +1,21 @@
+//! The partitions of a broker, and the tasks that look after them.
+//!
+//! [`replica`] holds the partitions, and [`fetch`] reads them for clients. [`replication`], [`tiering`], [`scrubbing`] and
+//! [`maintenance`] are tasks that work on a [`node::ReplicaNode`]. This crate knows no listener, no handler and no
+//! coordinator.
+
+pub mod brokers;
+pub mod departed;
+pub mod env;
+pub mod fetch;
+pub mod maintenance;
+pub mod metrics;
+pub mod mirroring;
+pub mod node;
+pub mod process_memory;
+pub mod replica;
+pub mod replication;
+pub mod scrubbing;
+pub mod store_access;
+pub mod tiering;
+pub mod wake_chain;

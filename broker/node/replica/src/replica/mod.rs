@@ -1,0 +1,461 @@
+//! The partitions of this broker: they follow the metadata, delta by delta.
+//!
+//! [`Replicas::apply`] is called with every change in order by one task; when it returns, this broker acts on the
+//! change, and [`Replicas::applied`] lets an answer wait for that. The image handlers see is the one that replicas
+//! act on, never a newer one. Only a partition whose disk is stuck is left behind (`catching_up`).
+
+mod catching_up;
+pub mod committer;
+mod copies;
+pub(crate) mod damage;
+mod deletions;
+pub mod directories;
+mod finding;
+pub mod followed;
+pub mod handover;
+pub mod hanging;
+mod healed;
+pub mod health;
+pub mod host;
+pub mod in_sync_changes;
+mod losses;
+mod missing;
+pub mod moves;
+mod older_logs;
+mod opening;
+mod parallel;
+pub mod partition;
+pub(crate) mod placement;
+mod removal;
+pub(crate) mod rewriting;
+mod strays;
+pub(crate) mod unproven;
+pub mod unreported;
+pub mod waiters;
+pub mod waiting_followers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use imbl::HashMap;
+use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
+use milena_partition_core::Settings;
+use milena_protocol::{Timestamp, TopicPartition};
+use milena_storage::{LogConfig, Reason, ScheduledDeletion, StorageError};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use uuid::Uuid;
+
+use deletions::Deletions;
+use directories::Directories;
+use host::Host;
+use losses::Losses;
+use moves::Moves;
+use older_logs::OlderLogs;
+use parallel::{in_parallel, side_by_side};
+use partition::{Partition, Refusal, mirror_phase};
+use unproven::UnprovenLogs;
+
+/// The configuration a topic's logs act on, as the metadata and this broker's own settings make it.
+pub trait TopicSettings: Send + Sync + std::fmt::Debug {
+    /// The log configuration of a topic.
+    fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig>;
+    /// `min.insync.replicas` of a topic.
+    fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> i32;
+    /// `producer.id.expiration.ms`
+    fn producer_id_expiration_ms(&self, image: &MetadataImage) -> i64;
+    /// `replica.lag.time.max.ms`
+    fn replica_lag_time_max_ms(&self) -> i64;
+}
+
+fn lead_or_follow(partition: &Partition, registration: &PartitionRegistration, image: &MetadataImage) {
+    if let Err(error) = partition.follow_metadata(registration, image) {
+        let name = &partition.topic_partition;
+        tracing::error!(target: "state.change.logger", "cannot follow the metadata of {name}: {error}");
+    }
+}
+
+/// Closes logs; false if one could not be.
+fn close_all(partitions: &[&Arc<Partition>], now: Timestamp) -> bool {
+    let clean = AtomicBool::new(true);
+    in_parallel(partitions, |partition| {
+        partition.retire();
+        if let Err(error) = partition.with_log_blocking(|log| log.close(now)) {
+            clean.store(false, Ordering::Release);
+            tracing::error!(target: "kafka.log.LogManager", "cannot close {}: {error}", partition.topic_partition);
+        }
+    });
+    clean.into_inner()
+}
+
+/// How a log comes to be: opened where it lies, or created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Opening {
+    Existing,
+    New,
+}
+
+/// A partition that a start opens or creates.
+type Place = (Arc<TopicImage>, i32, Opening);
+
+/// The hosted partitions of a topic, by index.
+pub type TopicPartitions = Arc<BTreeMap<i32, Arc<Partition>>>;
+
+/// All partitions this broker hosts.
+#[derive(Debug)]
+pub struct Replicas {
+    host: Arc<Host>,
+    settings: Arc<dyn TopicSettings>,
+    directories: Arc<Directories>,
+    topics: ArcSwap<HashMap<Uuid, TopicPartitions>>,
+    applied: watch::Sender<i64>,
+    deletions: Deletions,
+    moves: Moves,
+    losses: Losses,
+    older_logs: OlderLogs,
+    /// What a disk that is full or hangs could not take: to be opened in the log dir where it lies, or to be created.
+    waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
+    /// A healed log was added to those.
+    has_healed: Notify,
+    /// The logs that have left this broker, until another one shows their records.
+    pub(crate) unproven: UnprovenLogs,
+    /// Log dirs whose checkpoints may list partitions that are gone.
+    outdated: Mutex<BTreeSet<usize>>,
+    /// Partitions that are given up and still have their directory. No new one of that name is created meanwhile.
+    leaving: Mutex<BTreeSet<TopicPartition>>,
+}
+
+impl Replicas {
+    /// Opens the logs of every partition that the metadata gives this broker, in parallel over the log dirs.
+    pub fn open(
+        host: Arc<Host>,
+        settings: Arc<dyn TopicSettings>,
+        directories: Arc<Directories>,
+        now: Timestamp,
+    ) -> Self {
+        let replicas = Self {
+            applied: watch::Sender::new(host.image().offset),
+            host,
+            settings,
+            directories,
+            topics: ArcSwap::default(),
+            deletions: Deletions::default(),
+            moves: Moves::default(),
+            losses: Losses::default(),
+            older_logs: OlderLogs::default(),
+            waiting_for_room: Mutex::default(),
+            has_healed: Notify::new(),
+            unproven: UnprovenLogs::default(),
+            outdated: Mutex::default(),
+            leaving: Mutex::default(),
+        };
+        replicas.load(now);
+        replicas
+    }
+
+    /// What the partitions have in common.
+    pub fn host(&self) -> &Host {
+        &self.host
+    }
+
+    /// The metadata that replicas act on.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.host.image()
+    }
+
+    /// Changes with the metadata that replicas act on.
+    pub fn changes(&self) -> watch::Receiver<i64> {
+        self.applied.subscribe()
+    }
+
+    /// Waits until replicas act on the metadata up to `offset`. Cancel-safe.
+    pub async fn applied(&self, offset: i64) {
+        // The sender lives as long as we do, so waiting cannot fail.
+        let _ = self.applied.subscribe().wait_for(|applied| *applied >= offset).await;
+    }
+
+    /// Waits until clients see everything that the logs of led partitions hold, as far as it depends on this broker alone. After
+    /// a crash, records with `flush.messages=1` are synced before. A consumer that asked earlier for an offset by time would be
+    /// told that there is none.
+    pub async fn visible(&self) {
+        let is_alone = |partition: &Arc<Partition>| {
+            self.registration(partition).is_some_and(|registration| registration.isr == [self.host.id])
+        };
+        let partitions = self.all();
+        let is_complete = |partition: &Arc<Partition>| partition.published().has_enough_in_sync;
+        for wait in partitions
+            .iter()
+            .filter(|it| is_alone(it) && is_complete(it))
+            .filter_map(|partition| partition.until_visible())
+        {
+            // A partition that goes offline or is given up answers for itself.
+            let _ = wait.done().await;
+        }
+    }
+
+    /// A hosted partition. `Deleted` if there is none, `NotLeader` if this broker has no replica of it, `Offline` if its
+    /// log could not be opened.
+    pub fn get(&self, topic_id: Uuid, partition: i32) -> Result<Arc<Partition>, Refusal> {
+        let topics = self.topics.load();
+        match topics.get(&topic_id).and_then(|partitions| partitions.get(&partition)) {
+            Some(partition) if partition.is_offline() => Err(Refusal::Offline),
+            Some(partition) => Ok(Arc::clone(partition)),
+            None => {
+                let image = self.image();
+                Err(match image.topics.partition_by_id(topic_id, partition) {
+                    Some(registration) if registration.replicas.contains(&self.host.id) => Refusal::Offline,
+                    Some(_) => Refusal::NotLeader,
+                    None => Refusal::Deleted,
+                })
+            }
+        }
+    }
+
+    /// The hosted partitions of a topic, also those that are offline.
+    pub fn of_topic(&self, topic_id: Uuid) -> Option<TopicPartitions> {
+        self.topics.load().get(&topic_id).cloned()
+    }
+
+    /// Every hosted partition, without those that are being deleted.
+    pub fn all(&self) -> Vec<Arc<Partition>> {
+        let topics = self.topics.load();
+        let hosted = topics.values().flat_map(|partitions| partitions.values());
+        hosted.filter(|partition| !partition.is_retired()).map(Arc::clone).collect()
+    }
+
+    /// The log dirs.
+    pub fn directories(&self) -> &Directories {
+        &self.directories
+    }
+
+    /// Files of a log dir whose time has come: on a full disk it has come for all. `now` is the steady clock.
+    pub fn due_deletions(&self, log_dir: usize, now: Duration) -> Vec<ScheduledDeletion> {
+        self.deletions.take_due(log_dir, now, self.directories.get(log_dir).health.is_full())
+    }
+
+    /// Whether files of any log dir wait to be removed.
+    pub fn has_deletions(&self) -> bool {
+        !self.deletions.is_empty()
+    }
+
+    /// Remembers files to be removed later.
+    pub fn schedule_deletion(&self, log_dir: usize, deletion: ScheduledDeletion) {
+        self.deletions.add(log_dir, deletion);
+    }
+
+    /// Acts on one change, then publishes it. The disk's part of it runs on other threads.
+    pub async fn apply(self: &Arc<Self>, delta: &MetadataDelta, image: Arc<MetadataImage>, now: Timestamp) {
+        self.host.announce(&image);
+        // Partitions give up their leadership before the image names the next leader.
+        let _handover = (!delta.topics.changed.is_empty()).then(|| self.host.handovers.begin());
+        for topic in delta.topics.deleted.values() {
+            self.delete(&image, topic, now).await;
+        }
+        let (mut moved_away, mut behind) = (Vec::new(), Vec::new());
+        crate::env::blocking(|| {
+            let created =
+                delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
+            let changed = delta.topics.changed.values().map(|it| (&it.after, it.partitions.iter().copied().collect()));
+            for (topic, indexes) in created.chain(changed) {
+                let indexes: Vec<i32> = indexes;
+                moved_away.extend(self.follow(&image, topic, &indexes, &mut behind, now));
+            }
+            self.follow_mirrors(delta, &image, &mut behind);
+        });
+        tokio::join!(self.remove(&image, moved_away.clone(), Reason::Moved, now), self.catch_up(behind));
+        self.reconfigure(delta, &image).await;
+        let offset = image.offset;
+        self.host.set_image(image);
+        self.host.following.wake();
+        if !delta.brokers.is_empty() {
+            self.host.brokers_changed.notify_one();
+        }
+        // Until now requests found a partition that nobody leads any more, and not a hole that looks like a failed disk.
+        self.topics.rcu(|topics| {
+            let rest = delta.topics.deleted.values().fold((**topics).clone(), |rest, topic| rest.without(&topic.id));
+            moved_away.iter().fold(rest, |rest, partition| {
+                let mut left = rest.get(&partition.topic_id).map(|topic| (**topic).clone()).unwrap_or_default();
+                left.remove(&partition.topic_partition.partition);
+                rest.update(partition.topic_id, Arc::new(left))
+            })
+        });
+        self.applied.send_replace(offset);
+        // Where new partitions lie is looked up in the image: only now is it the one that has them.
+        if delta.brokers.is_empty() {
+            self.host.unreported.add(delta.topics.created.keys().chain(delta.topics.changed.keys()).copied());
+        } else {
+            self.host.unreported.add_all();
+        }
+    }
+
+    /// Offers the metadata to the partitions whose mirror has begun or stopped, and adds those to `behind` that must catch up.
+    fn follow_mirrors(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, behind: &mut Vec<Arc<Partition>>) {
+        for &topic_id in &delta.mirrored_topics {
+            let (before, Some(partitions)) = (self.image(), self.of_topic(topic_id)) else { continue };
+            for (&index, partition) in partitions.iter() {
+                if mirror_phase(&before, topic_id, index) != mirror_phase(image, topic_id, index)
+                    && let Some(registration) = image.topics.partition_by_id(topic_id, index)
+                    && registration.replicas.contains(&self.host.id)
+                    && partition.offer_metadata(registration, image)
+                {
+                    behind.push(Arc::clone(partition));
+                }
+            }
+        }
+    }
+
+    /// Applies changed configuration to the topics it concerns: one, or all if the broker's own changed.
+    async fn reconfigure(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        if delta.configs.is_empty() {
+            return;
+        }
+        let changed = |kind| delta.configs.iter().filter(move |resource| resource.resource_type == kind);
+        let concerned: Vec<&Arc<TopicImage>> = if changed(ConfigResourceType::Broker).next().is_some() {
+            image.topics.iter().collect()
+        } else {
+            changed(ConfigResourceType::Topic).filter_map(|resource| image.topics.by_name(&resource.name)).collect()
+        };
+
+        let producer_id_expiration_ms = self.settings.producer_id_expiration_ms(image);
+        let (topics, mut behind) = (self.topics.load_full(), Vec::new());
+        for topic in concerned {
+            let Some(partitions) = topics.get(&topic.id) else { continue };
+            let config = self.settings.log_config(image, &topic.name);
+            let replication = self.replication(image, &topic.name, &config);
+            for partition in partitions.values() {
+                if partition.offer_config(Arc::clone(&config), replication, producer_id_expiration_ms) {
+                    behind.push(Arc::clone(partition));
+                }
+            }
+        }
+        self.catch_up(behind).await;
+    }
+
+    /// Opens what is new, many partitions at once: each waits for the disk. Offers the metadata to the others, and adds those
+    /// to `behind` that must catch up. Answers the replicas that have moved away.
+    fn follow(
+        &self,
+        image: &Arc<MetadataImage>,
+        topic: &TopicImage,
+        indexes: &[i32],
+        behind: &mut Vec<Arc<Partition>>,
+        now: Timestamp,
+    ) -> Vec<Arc<Partition>> {
+        let known = self.topics.load().get(&topic.id).cloned().unwrap_or_default();
+        let config = self.settings.log_config(image, &topic.name);
+        let (opened, gone, behind) = (Mutex::new(BTreeMap::new()), Mutex::new(Vec::new()), Mutex::new(behind));
+        let follow_one = |index: &i32| {
+            let Some(registration) = topic.partitions.get(index) else { return };
+            let id = self.host.id;
+            if !registration.replicas.contains(&id) {
+                self.end_loss(topic.id, *index);
+                gone.lock().extend(known.get(index).cloned());
+                return;
+            }
+
+            let partition = match known.get(index) {
+                Some(partition) => Arc::clone(partition),
+                // Its log could not be opened or is missing. An empty one in its place could lose records.
+                None if self.hosted_before(topic.id, *index) && !self.may_replace_log(topic, *index, registration) => {
+                    return;
+                }
+                None => match self.create_partition(image, topic, *index, &config, now) {
+                    Some(partition) => {
+                        opened.lock().insert(*index, Arc::clone(&partition));
+                        partition
+                    }
+                    None => return,
+                },
+            };
+            if registration.has_leader() && registration.isr.contains(&id) {
+                self.end_loss(topic.id, *index);
+            }
+            self.tell_older_log(&partition, registration);
+            if !known.contains_key(index) {
+                lead_or_follow(&partition, registration, image);
+            } else if partition.offer_metadata(registration, image) {
+                behind.lock().push(partition);
+            }
+        };
+        in_parallel(indexes, follow_one);
+        self.end_doubts();
+        self.end_older_logs();
+        let opened = opened.into_inner();
+        if !opened.is_empty() {
+            self.take_in(topic.id, opened);
+        }
+        gone.into_inner()
+    }
+
+    fn take_in(&self, topic_id: Uuid, opened: BTreeMap<i32, Arc<Partition>>) {
+        let known = self.topics.load().get(&topic_id).cloned().unwrap_or_default();
+        let all = known.iter().chain(&opened).map(|(index, partition)| (*index, Arc::clone(partition)));
+        let all = Arc::new(all.collect::<BTreeMap<_, _>>());
+        self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&all)));
+        self.note_lost_heads(opened.into_values());
+        self.host.unreported.add([topic_id]);
+    }
+
+    /// Call it once the partitions are hosted: healing forgets the damage of a replica that it does not find.
+    fn note_lost_heads(&self, partitions: impl IntoIterator<Item = Arc<Partition>>) {
+        for partition in partitions.into_iter().filter(|partition| partition.reader().lost_from().is_some()) {
+            self.host.damage.on_lost_head(partition.place());
+        }
+    }
+
+    /// Whether this broker had a replica by the metadata before the change that is being acted on.
+    fn hosted_before(&self, topic_id: Uuid, index: i32) -> bool {
+        let image = self.image();
+        let before = image.topics.partition_by_id(topic_id, index);
+        before.is_some_and(|registration| registration.replicas.contains(&self.host.id))
+    }
+
+    fn replication(&self, image: &MetadataImage, topic: &str, config: &LogConfig) -> Settings {
+        Settings {
+            min_in_sync_replicas: self.settings.min_in_sync(image, topic),
+            flush_messages: config.flush_messages,
+            replica_lag_time_max_ms: self.settings.replica_lag_time_max_ms(),
+        }
+    }
+
+    /// Flushes and closes every log, writes the checkpoints and the clean shutdown marks.
+    pub fn close(&self, broker_epoch: i64, now: Timestamp) {
+        let partitions = self.all();
+        self.directories.stop_committers();
+        let close = |log_dir: usize| {
+            let own: Vec<_> = partitions.iter().filter(|partition| partition.log_dir() == log_dir).collect();
+            let clean = close_all(&own, now);
+            self.directories.write_checkpoints(log_dir, &partitions);
+            if clean && !self.directories.get(log_dir).health.is_offline() {
+                self.directories.close(log_dir, broker_epoch);
+            }
+        };
+        let all = 0..self.directories.len();
+        side_by_side(all.map(|log_dir| -> Box<dyn FnOnce() + Send> {
+            Box::new({
+                let close = &close;
+                move || close(log_dir)
+            })
+        }));
+    }
+
+    /// Writes the recovery points, log starts and first dirty offsets of the log dir that holds a partition.
+    pub fn write_bounds(&self, partition: &Partition) -> Result<(), StorageError> {
+        let is_written = self.directories.write_bounds(partition.log_dir(), &self.all());
+        if is_written { Ok(()) } else { Err(StorageError::Offline) }
+    }
+
+    /// Whether the metadata has this broker among the in-sync replicas of a hosted partition.
+    pub fn is_in_sync(&self, partition: &Partition, broker: i32) -> bool {
+        self.registration(partition).is_some_and(|registration| registration.isr.contains(&broker))
+    }
+
+    /// The registration of a hosted partition in the metadata that replicas act on.
+    pub fn registration(&self, partition: &Partition) -> Option<Arc<PartitionRegistration>> {
+        let image = self.image();
+        image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition).cloned()
+    }
+}

@@ -1,0 +1,582 @@
+//! One partition on this broker: its log behind the append lock, its core, and those who wait for it.
+//!
+//! The core (`broker/logic/partition-core`) knows who leads and what is committed. It hears of every change of the log under the append
+//! lock, and its published copy is all that readers and waiting requests look at. Appends take the append lock (async: a
+//! stalled disk suspends tasks, not threads); reads never do. The core is behind a short blocking lock that is never held
+//! while the disk works.
+
+mod failing;
+mod following;
+mod gap;
+mod leading;
+mod log_dir;
+mod metadata;
+mod mirroring;
+mod nearest;
+mod outcome;
+mod pace;
+mod reading;
+mod sync_state;
+mod syncing;
+mod tier_state;
+mod tiered;
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::BytesMut;
+use milena_partition_core::{Context, Effects, PartitionCore, Published, Settings, Standing};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp, TopicPartition};
+use milena_storage::error::{DiskError, UnexpectedAppendOffset};
+use milena_storage::{
+    AppendError, AppendInfo, AppendOrigin, Log, LogConfig, LogReader, Prepared, Reason, StorageError,
+    TransactionalWriter, Verification, VerificationGuard,
+};
+use parking_lot::Mutex;
+use tokio::sync::{MutexGuard, Notify, watch};
+use uuid::Uuid;
+
+use super::directories::OpenedLog;
+use super::host::Host;
+use super::waiters::FetchWaiters;
+use super::waiting_followers::WaitingFollowers;
+use crate::metrics::traffic::{Counted, Meters};
+use crate::wake_chain;
+
+pub use following::LeadersAnswer;
+use metadata::Pending;
+pub use milena_partition_core::Refusal;
+use mirroring::Mirrored;
+pub(super) use mirroring::{in_phase, mirror_phase};
+pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
+use pace::Pace;
+pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
+use sync_state::SyncState;
+pub use tier_state::TierState;
+
+/// How often, and how far apart, a thread of low priority looks whether the log is free before it waits for its turn.
+const BACKGROUND_TRIES: u32 = 100;
+const BACKGROUND_PAUSE: Duration = Duration::from_micros(100);
+
+/// A partition on this broker.
+#[derive(Debug)]
+pub struct Partition {
+    /// Its name.
+    pub topic_partition: TopicPartition,
+    /// Its topic's id.
+    pub topic_id: Uuid,
+    this: Weak<Self>,
+    host: Arc<Host>,
+    /// Those of its topic.
+    meters: Arc<Meters>,
+    /// Which log dir holds the log; a move changes this under the append lock.
+    log_dir: AtomicUsize,
+    log: tokio::sync::Mutex<Log>,
+    reader: Arc<LogReader>,
+    core: Mutex<PartitionCore>,
+    published: watch::Sender<Published>,
+    /// The configuration of `log`, for those who do not hold the append lock.
+    config: ArcSwap<LogConfig>,
+    /// The offset of the metadata that the core has last heard; it changes under the lock of the core.
+    metadata_offset: AtomicI64,
+    /// The last stable offset that waiting fetches have last heard of; it changes under the lock of the core.
+    told_stable_offset: AtomicI64,
+    /// The same for the log start offset; it changes under the append lock.
+    told_start_offset: AtomicI64,
+    /// Locked after the core.
+    pending: Mutex<Pending>,
+    mirrored: Mutex<Mirrored>,
+    checks: Pace,
+    writes: Pace,
+    /// Until when consumers are expected to read from this follower.
+    has_readers_until_ms: AtomicI64,
+    sync_state: SyncState,
+    /// Whether the tier keeps this broker from leading.
+    pub tier_state: TierState,
+    /// Its log is deleted: no checkpoint may list it any more.
+    pub is_removed: AtomicBool,
+    /// Fetches of consumers that wait for this partition.
+    pub fetch_waiters: FetchWaiters,
+    /// Followers that wait for it.
+    pub followers: WaitingFollowers,
+    /// A follower has said how far its log reaches, or its broker has come or gone.
+    follower_heard: Notify,
+}
+
+impl Partition {
+    /// A partition whose log is open in this log dir; nobody leads it yet.
+    pub fn new(host: &Arc<Host>, topic_id: Uuid, log_dir: usize, opened: OpenedLog, settings: Settings) -> Arc<Self> {
+        let OpenedLog { mut log, high_watermark } = opened;
+        let core = PartitionCore::new(host.id, settings, log.position(), high_watermark);
+        // Until the log knows the high watermark, readers wait for transactions that have ended.
+        log.on_high_watermark(core.published().high_watermark);
+        syncing::note_config(host, log.config());
+        Arc::new_cyclic(|this| Self {
+            topic_partition: log.topic_partition().clone(),
+            topic_id,
+            this: Weak::clone(this),
+            host: Arc::clone(host),
+            meters: host.traffic.of_topic(topic_id),
+            log_dir: AtomicUsize::new(log_dir),
+            told_stable_offset: AtomicI64::new(log.reader().last_stable_offset(core.published().high_watermark)),
+            told_start_offset: AtomicI64::new(log.position().log_start_offset),
+            config: ArcSwap::new(Arc::clone(log.config())),
+            reader: log.reader(),
+            log: tokio::sync::Mutex::new(log),
+            published: watch::Sender::new(core.published()),
+            core: Mutex::new(core),
+            metadata_offset: AtomicI64::new(-1),
+            pending: Mutex::default(),
+            mirrored: Mutex::default(),
+            checks: Pace::default(),
+            writes: Pace::default(),
+            has_readers_until_ms: AtomicI64::new(0),
+            sync_state: SyncState::default(),
+            tier_state: TierState::new(),
+            is_removed: AtomicBool::new(false),
+            fetch_waiters: FetchWaiters::default(),
+            followers: WaitingFollowers::default(),
+            follower_heard: Notify::new(),
+        })
+    }
+
+    /// The same partition, for those who must not keep it.
+    pub fn weak(&self) -> Weak<Self> {
+        Weak::clone(&self.this)
+    }
+
+    /// Counts traffic for its topic and for the broker.
+    pub fn count(&self, counted: Counted, amount: u64) {
+        if amount > 0 {
+            self.meters.of(counted).add(amount);
+            self.host.traffic.total.of(counted).add(amount);
+        }
+    }
+
+    /// The log's published side.
+    pub fn reader(&self) -> &LogReader {
+        &self.reader
+    }
+
+    /// The same for another thread.
+    pub(crate) fn shared_reader(&self) -> Arc<LogReader> {
+        Arc::clone(&self.reader)
+    }
+
+    /// The configuration of its log.
+    pub fn config(&self) -> Arc<LogConfig> {
+        self.config.load_full()
+    }
+
+    /// What is known of the partition now. It has failed with its log dir, whoever found that out.
+    pub fn published(&self) -> Published {
+        let published = *self.published.borrow();
+        if self.directory().health.is_offline() {
+            Published { standing: Standing::Failed, ..published }
+        } else {
+            published
+        }
+    }
+
+    /// Exclusive end of what consumers see.
+    pub fn high_watermark(&self) -> Offset {
+        self.published.borrow().high_watermark
+    }
+
+    /// Exclusive end of what readers of committed data see.
+    pub fn last_stable_offset(&self) -> Offset {
+        self.reader.last_stable_offset(self.high_watermark())
+    }
+
+    /// Everything below is on stable storage.
+    pub fn recovery_point(&self) -> Offset {
+        self.published.borrow().flushed
+    }
+
+    /// Whether the log dir has failed, or the log turned out to be damaged.
+    pub fn is_offline(&self) -> bool {
+        self.published().standing == Standing::Failed
+    }
+
+    /// Whether this broker has given the partition up: the topic is deleted, or the broker stops.
+    pub fn is_retired(&self) -> bool {
+        self.published.borrow().is_given_up()
+    }
+
+    /// The epoch of this broker's leadership.
+    pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.check_leader(-1).ok()
+    }
+
+    /// Leader epoch first, then leadership: `Partition.checkCurrentLeaderEpoch`. A negative epoch skips the check.
+    pub fn check_leader(&self, client_epoch: LeaderEpoch) -> Result<LeaderEpoch, PartitionError> {
+        Ok(self.published().check_leader(client_epoch)?)
+    }
+
+    /// Appends records as the leader. The acknowledgement may have to wait: see [`Appended::wait`].
+    ///
+    /// Not cancel-safe in the sense of HTTP handlers: a dropped call may still have appended.
+    pub async fn append(
+        &self,
+        records: BytesMut,
+        origin: AppendOrigin,
+        acks: i16,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(None, None, records, origin, acks, now).await
+    }
+
+    /// Appends a coordinator's records, for all in-sync replicas, if this is still the leadership under which it decided them.
+    pub async fn append_in_term(
+        &self,
+        leader_epoch: LeaderEpoch,
+        records: BytesMut,
+        origin: AppendOrigin,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(Some(leader_epoch), None, records, origin, -1, now).await
+    }
+
+    /// Appends a client's batch for all in-sync replicas, if the log ends at the offset `at` in this leader epoch.
+    ///
+    /// # Errors
+    /// `UnexpectedAppendOffset` if it ends elsewhere; otherwise as [`Partition::append_in_term`].
+    pub async fn append_at(
+        &self,
+        leader_epoch: LeaderEpoch,
+        at: Offset,
+        records: BytesMut,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(Some(leader_epoch), Some(at), records, AppendOrigin::Client, -1, now).await
+    }
+
+    /// Whether the coordinator must be asked before a transactional batch is appended: see [`Log::begin_verification`].
+    pub async fn begin_verification(
+        &self,
+        writer: TransactionalWriter,
+        kind: Verification,
+        now: Timestamp,
+    ) -> Result<Option<VerificationGuard>, AppendFailure> {
+        let mut log = self.lock_while_leading().await?;
+        self.check_leader(-1)?;
+        self.admit(&log, || Some(writer), now)?;
+        Ok(log.begin_verification(writer, kind, now).map_err(AppendError::Producer)?)
+    }
+
+    async fn append_in(
+        &self,
+        term: Option<LeaderEpoch>,
+        at: Option<Offset>,
+        records: BytesMut,
+        origin: AppendOrigin,
+        acks: i16,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.count(Counted::ProduceRequests, 1);
+        // Without the append lock, so that other producers can append at the same time. Errors of the batch are answered
+        // after those of the partition, by `Log::append_prepared`.
+        let prepared =
+            self.checks.run(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
+        let mut locked = self.lock_to_append(term, acks).await;
+        if matches!(locked, Err(Refusal::NotLeader)) || self.host.mandate.has_lapsed() {
+            drop(locked);
+            Box::pin(self.host.mandate.renewed()).await;
+            Box::pin(self.host.handovers.finished()).await;
+            // This broker may be the next leader. It must not refuse this batch and then accept the one behind it.
+            locked = self.lock_to_append(term, acks).await;
+        }
+        let (mut log, leader_epoch) = locked?;
+        self.admit(&log, || prepared.writer(), now)?;
+        if let Some(writer) = prepared.writer() {
+            let monotonic = || self.host.with_context(|context| context.now);
+            self.core.lock().check_sequence(writer, || log.last_sequence(writer.producer_id), monotonic)?;
+        }
+        if let Some(first_offset) = at.filter(|at| *at != log.log_end_offset()) {
+            let unexpected = UnexpectedAppendOffset { first_offset, log_end_offset: log.log_end_offset() };
+            return Err(AppendError::from(unexpected).into());
+        }
+
+        let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
+        let info = self.on_appended(&mut log, result)?;
+        if info.segment_rolled {
+            self.request_commit();
+        }
+        let wait = self.core.lock().acknowledgement(acks, info.last_offset + 1);
+        drop(log);
+
+        if !info.duplicate {
+            self.count(Counted::MessagesIn, info.records as u64);
+            self.count(Counted::BytesIn, info.bytes as u64);
+        }
+        Ok(Appended { info, wait: wait.and_then(|wait| self.until(wait)) })
+    }
+
+    /// The append lock, and the leader epoch in which records may be appended.
+    async fn lock_to_append(
+        &self,
+        term: Option<LeaderEpoch>,
+        acks: i16,
+    ) -> Result<(MutexGuard<'_, Log>, LeaderEpoch), Refusal> {
+        let log = self.lock_while_leading().await?;
+        if self.is_offline() {
+            return Err(Refusal::Offline);
+        }
+        let leader_epoch = self.core.lock().check_append(term, acks)?;
+        Ok((log, leader_epoch))
+    }
+
+    /// The append lock. Cancel-safe.
+    async fn lock(&self) -> MutexGuard<'_, Log> {
+        // A task that has used up its budget would take a free lock and then yield with it.
+        match self.log.try_lock() {
+            Ok(log) => log,
+            Err(_) => self.log.lock().await,
+        }
+    }
+
+    /// The append lock. The wait for it ends with the leadership, as a disk that hangs may hold it. Cancel-safe.
+    async fn lock_while_leading(&self) -> Result<MutexGuard<'_, Log>, Refusal> {
+        let refusal = async {
+            let mut published = self.published.subscribe();
+            let has_ended = Box::pin(published.wait_for(|now| now.standing != Standing::Led)).await;
+            has_ended.ok().and_then(|now| now.check_leader(-1).err()).unwrap_or(Refusal::NotLeader)
+        };
+        tokio::select! {
+            biased;
+            log = self.lock() => Ok(log),
+            refusal = refusal => Err(refusal),
+        }
+    }
+
+    /// What must come before everything below `end` is on all in-sync replicas; `None` if it is.
+    pub fn until_committed(&self, leader_epoch: LeaderEpoch, end: Offset) -> Option<AckWait> {
+        self.until(milena_partition_core::AckWait::until_committed(leader_epoch, end))
+    }
+
+    /// What must come before clients see everything that the log held when this broker took the leadership; `None` if they do.
+    pub fn until_visible(&self) -> Option<AckWait> {
+        let published = self.published();
+        let leader_epoch = published.check_leader(-1).ok()?;
+        self.until_committed(leader_epoch, published.epoch_start_offset)
+    }
+
+    /// `None` if nothing is left to wait for.
+    fn until(&self, wait: milena_partition_core::AckWait) -> Option<AckWait> {
+        let published = self.published.subscribe();
+        let has_come = wait.outcome(&published.borrow()) == Some(Ok(()));
+        (!has_come).then(|| AckWait { published, wait, handovers: self.host.handovers.clone() })
+    }
+
+    fn on_appended(&self, log: &mut Log, result: Result<AppendInfo, AppendError>) -> Result<AppendInfo, AppendError> {
+        match &result {
+            Ok(info) if !info.duplicate => self.note_room(),
+            Err(AppendError::DiskFull(error)) => self.note_full(error),
+            Err(AppendError::Corrupt(damage)) => _ = self.on_damage(damage),
+            _ => {}
+        }
+        self.on_log_changed(log);
+        result.and_then(|info| if self.has_failed_alone() { Err(AppendError::Offline) } else { Ok(info) })
+    }
+
+    fn note_full(&self, error: &DiskError) {
+        if self.directory().health.note_full() {
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "no room for {}: producers are refused until there is some, everything else goes on: {error}",
+                self.topic_partition
+            );
+        }
+    }
+
+    fn note_room(&self) {
+        if self.directory().health.note_room() {
+            let name = &self.topic_partition;
+            tracing::info!(target: "kafka.log.LogManager", "there is room for {name} again: producers are served");
+        }
+    }
+
+    /// Lends the log to an operation that changes it, off the connection threads.
+    pub async fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
+        let mut log = self.lock().await;
+        let _thread = self.progress().thread().await;
+        crate::env::blocking(|| self.lend(&mut log, change))
+    }
+
+    fn lend<T>(&self, log: &mut Log, change: impl FnOnce(&mut Log) -> T) -> T {
+        let _write = self.progress().begin_write();
+        let result = change(log);
+        self.on_log_changed(log);
+        result
+    }
+
+    /// The append lock, for a thread outside of the runtime. On a simulated node it is free: no task yields with it.
+    fn lock_blocking(&self) -> MutexGuard<'_, Log> {
+        self.log.try_lock().unwrap_or_else(|_| self.log.blocking_lock())
+    }
+
+    /// The same from a thread outside of the runtime.
+    pub fn with_log_blocking<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
+        self.lend(&mut self.lock_blocking(), change)
+    }
+
+    /// The same from a thread of low priority. At first it does not queue up: the lock would be handed to a thread that may
+    /// get no processor for a while, and every append would wait for it.
+    pub fn with_log_in_background<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
+        for _ in 0..BACKGROUND_TRIES {
+            if let Ok(mut log) = self.log.try_lock() {
+                return self.lend(&mut log, change);
+            }
+            std::thread::sleep(BACKGROUND_PAUSE);
+        }
+        self.with_log_blocking(change)
+    }
+
+    /// DeleteRecords up to an offset, -1 for the high watermark. Answers the low watermark.
+    pub async fn delete_records(&self, up_to: Offset, reason: Reason) -> Result<Offset, PartitionError> {
+        let leader_epoch = self.check_leader(-1)?;
+        let delete = |log: &mut Log| {
+            // In a later leadership these offsets may name other records.
+            if self.leader_epoch() != Some(leader_epoch) {
+                return Err(Refusal::NotLeader.into());
+            }
+            log.delete_records(up_to, self.high_watermark(), reason).map_err(|error| match error {
+                StorageError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
+                other => PartitionError::Storage(other),
+            })
+        };
+        let start = self.with_log(delete).await?;
+        self.tell_of_log_start();
+        Ok(start)
+    }
+
+    /// Wakes the followers after the log start has moved.
+    pub fn tell_of_log_start(&self) {
+        self.followers.wake_all(self);
+    }
+
+    /// This broker stops. The log may now be closed.
+    pub fn retire(&self) {
+        self.end(PartitionCore::on_stopped);
+    }
+
+    /// The topic is gone, and whoever still asks is told so: sent to another leader, clients would look for it. The log may now be closed.
+    pub fn delete(&self) {
+        self.end(PartitionCore::on_deleted);
+    }
+
+    /// Without the append lock, which a disk that does not answer may hold.
+    fn end(&self, event: fn(&mut PartitionCore)) {
+        {
+            let mut core = self.core.lock();
+            event(&mut core);
+            self.publish(&core);
+        }
+        self.host.following.set_leader(self, None);
+    }
+
+    /// The core hears where the log stands. A log that went offline without having been closed has met a failing disk.
+    fn on_log_changed(&self, log: &mut Log) {
+        if let Some(broken) = log.broken_invariant() {
+            return drop(self.on_broken_invariant(broken));
+        }
+        if log.is_offline() && !self.is_retired() {
+            return self.fail_log_dir(&format_args!("a write of {} failed", self.topic_partition));
+        }
+        let position = log.position();
+        self.decide(log, |core, context| core.on_log(position, context));
+        self.followers.on_log_end(self, position.log_end_offset);
+        if self.told_start_offset.load(Ordering::Relaxed) != position.log_start_offset {
+            self.told_start_offset.store(position.log_start_offset, Ordering::Relaxed);
+            self.fetch_waiters.wake_all();
+        }
+    }
+
+    /// Whether waiting fetches may not have been told yet of a change that a plan has seen.
+    pub(crate) fn may_report_later(&self) -> bool {
+        drop(self.core.lock());
+        self.log.try_lock().is_err() || self.is_offline()
+    }
+
+    /// Does what the core wants after an event. Under the append lock, so that the log hears of high watermarks in order, and
+    /// before anybody else does.
+    fn decide(&self, log: &mut Log, event: impl FnOnce(&mut PartitionCore, &Context<'_>) -> Effects) {
+        let decided = self.host.with_context(|context| {
+            let mut core = self.core.lock();
+            let effects = event(&mut core, context);
+            core.check_order().inspect_err(|_| core.on_broken(self.high_watermark()))?;
+            if let Some(high_watermark) = effects.high_watermark {
+                log.on_high_watermark(high_watermark);
+            }
+            wake_chain::gather(|| self.publish(&core));
+            Ok(effects)
+        });
+        let effects = match decided {
+            Ok(effects) => effects,
+            Err(broken) => return drop(self.on_broken_invariant(&broken)),
+        };
+
+        if effects.sync {
+            self.directory().committer.expect_progress();
+            self.request_commit();
+        }
+        if let Some(change) = effects.alter_partition {
+            self.host.in_sync_changes.add(self.weak(), change);
+        }
+        if let Some(log_start_offset) = effects.log_start_offset {
+            let _write = self.progress().begin_write();
+            if let Err(error) =
+                crate::env::blocking(|| log.increment_log_start_offset(log_start_offset, Reason::Replication))
+            {
+                let name = &self.topic_partition;
+                tracing::error!(target: "kafka.log.LogManager", "cannot delete the first records of {name}: {error}");
+            }
+            self.on_log_changed(log);
+        }
+    }
+
+    /// The core is locked, so that states are published in their order.
+    fn publish(&self, core: &PartitionCore) {
+        let now = core.published();
+        let mut before = now;
+        self.published.send_if_modified(|published| {
+            before = std::mem::replace(published, now);
+            // Who subscribes later looks at the value before it waits.
+            before != now && self.published.receiver_count() > 0
+        });
+        let is_same_term = (before.standing, before.leader_epoch) == (now.standing, now.leader_epoch);
+        if !is_same_term {
+            self.follower_heard.notify_waiters();
+            self.followers.wake_all(self);
+        }
+        if now.followed_leader().is_some() && now.flushed != before.flushed {
+            // It may have held back what is on stable storage now.
+            self.host.following.ask(self);
+        }
+        if now.cleaned_everywhere != before.cleaned_everywhere {
+            self.followers.on_offsets_moved(self);
+        }
+
+        let stable = self.reader.last_stable_offset(now.high_watermark);
+        let stable_before = self.told_stable_offset.swap(stable, Ordering::Relaxed);
+        if is_same_term && now.high_watermark == before.high_watermark {
+            // The log may hear of a high watermark after it is published, and a truncation rebuilds the transactions.
+            if stable != stable_before {
+                self.fetch_waiters.wake_all();
+            }
+            return;
+        }
+
+        self.directory().note_moved();
+        if !is_same_term || now.high_watermark < before.high_watermark {
+            self.fetch_waiters.wake_all();
+        } else {
+            self.followers.on_offsets_moved(self);
+            // A marker releases the records of its transaction to `read_committed`.
+            let from = if stable > stable_before { stable_before } else { before.high_watermark };
+            self.fetch_waiters.arrived(|| self.bytes_at_most(from, now.high_watermark));
+        }
+    }
+}

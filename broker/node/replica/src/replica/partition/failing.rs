@@ -1,0 +1,80 @@
+//! How a partition goes offline: with its log dir, or alone. A restart brings it back, and so does the healing of its damage.
+
+use std::fmt::Display;
+
+use milena_metadata::{LOST_DIRECTORY, MetadataImage};
+use milena_partition_core::{PartitionCore, Settings, Standing};
+use milena_protocol::BrokenInvariant;
+use milena_storage::Log;
+use milena_storage::error::CorruptFile;
+
+use super::{Partition, PartitionError, Refusal};
+
+impl Partition {
+    /// Takes the partition offline, and answers the requests that wait for it.
+    pub fn fail(&self) {
+        let had_failed = self.published.borrow().standing == Standing::Failed;
+        self.end(PartitionCore::on_failed);
+        if !had_failed {
+            self.host.unreported.add([self.topic_id]);
+        }
+    }
+
+    pub(super) fn fail_log_dir(&self, reason: &dyn Display) {
+        self.directory().fail(reason);
+        self.fail();
+    }
+
+    /// The log holds other bytes than were written. It is neither read nor written until it is healed.
+    pub fn on_damage(&self, damage: &CorruptFile) -> PartitionError {
+        let (goes_offline, error) = (!self.is_offline(), self.fail_alone(damage));
+        self.host.damage.on_read(self.place(), damage, goes_offline);
+        error
+    }
+
+    /// A bug has shown in the log, its replication, its tier or its coordinator. No record is added or removed any more.
+    pub fn on_broken_invariant(&self, broken: &BrokenInvariant) -> PartitionError {
+        self.host.damage.change(self.place(), |damaged| damaged.is_offline = false);
+        self.fail_alone(broken)
+    }
+
+    /// Lets a replica follow again whose damage is healed. Returns false while the controller does not know of its failure: it
+    /// must not continue a leadership that it has dropped.
+    pub(in crate::replica) async fn revive(&self, settings: impl FnOnce(&MetadataImage) -> Settings) -> bool {
+        let revive = |log: &mut Log| {
+            let (image, id) = (self.host.newest_image(), self.host.id);
+            let Some(known) = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition) else {
+                return false;
+            };
+            let is_told =
+                known.leader != id && (known.directory(id) == Some(LOST_DIRECTORY) || !known.isr.contains(&id));
+            let mut core = self.core.lock();
+            if !is_told || log.is_offline() || !known.replicas.contains(&id) || !self.has_failed_alone() {
+                return false;
+            }
+            *core = PartitionCore::new(id, settings(&image), log.position(), self.high_watermark());
+            self.publish(&core);
+            drop(core);
+            // Only a new leader writes, and can fail.
+            _ = self.lead_or_follow(log, known, &image);
+            true
+        };
+        let is_revived = self.with_log(revive).await;
+        if is_revived {
+            self.host.following.wake();
+            self.host.unreported.add([self.topic_id]);
+        }
+        is_revived
+    }
+
+    fn fail_alone(&self, reason: &dyn Display) -> PartitionError {
+        if !self.is_offline() && !self.is_retired() {
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "{} is offline from now on, the other partitions are not: {reason}", self.topic_partition
+            );
+        }
+        self.fail();
+        Refusal::Offline.into()
+    }
+}

@@ -1,0 +1,164 @@
+//! What a follower of a partition asks its leader for, and what an answer does to its log.
+
+use milena_partition_core::{FetchAnswer, FetchPosition, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
+use milena_protocol::{Offset, Timestamp};
+use milena_storage::{AppendError, Log, Replicated, StorageError};
+
+use super::{AppendFailure, Partition, PartitionError, Refusal};
+
+/// What a leader answered for one partition.
+#[derive(Debug, Clone, Copy)]
+pub enum LeadersAnswer<'a> {
+    /// Batches from the end of this log on, perhaps none.
+    Records {
+        /// As the leader has them; the last one may be cut off.
+        records: &'a [u8],
+        /// The leader's high watermark.
+        high_watermark: Offset,
+        /// The leader's first offset.
+        log_start_offset: Offset,
+        /// The leader's log has no batch from the fetch offset up to this one.
+        gap_end: Offset,
+        /// Every replica has compacted everything below.
+        cleaned_everywhere: Offset,
+    },
+    /// The logs differ, or the leader has nothing here.
+    Other(FetchAnswer),
+}
+
+impl Partition {
+    /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, or has
+    /// a log dir that hangs.
+    pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
+        if self.progress().hangs() {
+            return None;
+        }
+        self.host.with_context(|context| self.core.lock().next_fetch(context))
+    }
+
+    /// Whether the leader has committed records that this follower lacks, or has not answered yet.
+    pub fn lags(&self) -> bool {
+        self.core.lock().lags()
+    }
+
+    /// See [`milena_partition_core::PartitionCore::doubt`].
+    pub(in crate::replica) fn doubt(&self) {
+        self.core.lock().doubt();
+    }
+
+    /// How many committed records this follower lacks.
+    pub fn lag(&self) -> i64 {
+        self.core.lock().lag()
+    }
+
+    /// Lets a follower tell its leader how far it has compacted.
+    pub fn tell_of_cleaning(&self) {
+        self.host.following.ask(self);
+    }
+
+    /// The leader has sent an answer that it read for the position `read_for`. It is dropped unless this log ends there.
+    /// `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer was of no use, and the next fetch would
+    /// get it again.
+    ///
+    /// # Errors
+    /// Nothing was appended: the records are damaged, or the disk refuses them.
+    pub async fn on_fetch_answer(
+        &self,
+        read_for: FetchPosition,
+        answer: LeadersAnswer<'_>,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<bool, AppendFailure> {
+        let mut holds_start = false;
+        // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
+        let (answer, batches) = match answer {
+            LeadersAnswer::Other(answer) => (answer, None),
+            LeadersAnswer::Records {
+                records,
+                high_watermark,
+                log_start_offset: leaders_start,
+                gap_end,
+                cleaned_everywhere,
+            } => {
+                let log_start_offset = self.start_to_follow(leaders_start, read_for.fetch_offset)?;
+                holds_start = log_start_offset < leaders_start;
+                let replicated = self.checks.run(|| Replicated::new(records)).map_err(AppendError::from)?;
+                let batches = FetchedBatches::of(&replicated);
+                let answer =
+                    FetchAnswer::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
+                (answer, Some(replicated))
+            }
+        };
+        let has_only_offsets = matches!(answer, FetchAnswer::Records { batches: None, .. });
+        let row = FetchRow::new(read_for, answer, batches);
+
+        let mut log = self.lock().await;
+        if self.is_offline() {
+            return Err(Refusal::Offline.into());
+        }
+        let mut opened = None;
+        self.decide(&mut log, |core, context| {
+            let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);
+            let effects;
+            (opened, effects) = core.on_fetch_answer(row, epoch_end, context);
+            effects
+        });
+        let Some((action, batches)) = opened else { return Ok(true) };
+        if let Some(restart) = self.restart_instead_of(action)? {
+            let restart = |log: &mut Log| self.restart(log, restart, now, write_checkpoints);
+            crate::env::blocking(|| self.lend(&mut log, restart)).map_err(PartitionError::from)?;
+            return Ok(true);
+        }
+
+        let changed = match action {
+            // The leader answers at once until this log starts where its own does.
+            FollowerAction::None if holds_start => return Err(Refusal::OffsetNotAvailable.into()),
+            FollowerAction::None => return Ok(has_only_offsets),
+            FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
+            FollowerAction::TruncateTo(offset) => {
+                let end = self.reader.log_end_offset();
+                if offset < end {
+                    let name = &self.topic_partition;
+                    tracing::info!(
+                        target: "kafka.server.ReplicaFetcherThread",
+                        "truncating {name} from {end} to {offset}: its leader has other records from there on"
+                    );
+                }
+                crate::env::blocking(|| self.lend(&mut log, |log| self.truncate(log, offset, now, write_checkpoints)))
+            }
+            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => {
+                crate::env::blocking(|| self.lend(&mut log, |log| self.start_at(log, offset, now, write_checkpoints)))
+            }
+        };
+        changed.map_err(PartitionError::from)?;
+        if let FollowerAction::StartAtAndAppend(_) = action {
+            self.append_checked(&mut log, batches.as_ref(), now).await?;
+        }
+        Ok(true)
+    }
+
+    async fn append_checked(
+        &self,
+        log: &mut Log,
+        replicated: Option<&Replicated<'_>>,
+        now: Timestamp,
+    ) -> Result<(), AppendFailure> {
+        let Some(replicated) = replicated else { return Ok(()) };
+        let result = self.write(|| log.append_replicated(replicated, now)).await;
+        match &result {
+            Ok(info) => {
+                self.host.traffic.replication_bytes_in.add(info.bytes as u64);
+                self.note_room();
+                if info.segment_rolled {
+                    self.request_commit();
+                }
+            }
+            Err(AppendError::DiskFull(error)) => self.note_full(error),
+            Err(AppendError::Corrupt(damage)) => _ = self.on_damage(damage),
+            Err(_) => {}
+        }
+        self.on_log_changed(log);
+        result?;
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! What the leader of a partition does for its followers, and what it asks the controller for.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use milena_partition_core::{
+    AlterPartition, AlterPartitionOutcome, Effects, FollowerFetch, PartitionCore, ReadPosition,
+};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+
+use super::reading::Fetched;
+use super::{Partition, PartitionError, Refusal};
+
+/// How long a look at the followers waits for the log: the other partitions have their turn, too.
+const LOG_PATIENCE: Duration = Duration::from_millis(100);
+
+impl Partition {
+    /// A follower says how far its log reaches, and which high watermark it knows. Answers whether the two logs agree there.
+    pub async fn on_follower_fetch(
+        &self,
+        fetch: &FollowerFetch,
+        high_watermark: Offset,
+    ) -> Result<ReadPosition, PartitionError> {
+        // The follower's other partitions wait behind this one.
+        let mut log = tokio::select! {
+            biased;
+            log = self.lock_while_leading() => log?,
+            () = self.progress().hanging() => return Err(Refusal::Offline.into()),
+        };
+        if self.is_offline() {
+            return Err(Refusal::Offline.into());
+        }
+        if self.must_stay_out(fetch) || self.must_wait_for_head(fetch) {
+            return Err(Refusal::OffsetNotAvailable.into());
+        }
+        if self.must_copy_again(fetch)
+            && let Some(position) = self.host.with_context(|context| self.core.lock().send_back(fetch, context))
+        {
+            return Ok(position);
+        }
+        if let Some(position) = self.diverges_at_stop(&log, fetch) {
+            return Ok(position);
+        }
+        let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
+        let epoch_end =
+            self.seek(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
+        let mut position = Err(Refusal::NotLeader);
+        self.decide(&mut log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
+            Ok((found, effects)) => {
+                position = Ok(found);
+                effects
+            }
+            Err(refusal) => {
+                position = Err(refusal);
+                Effects::default()
+            }
+        });
+        self.follower_heard.notify_waiters();
+        Ok(position?)
+    }
+
+    /// This broker, and the replicas that the controller may hold for in sync. Empty unless this broker leads.
+    pub fn maximal_in_sync(&self) -> Vec<i32> {
+        self.core.lock().maximal_in_sync()
+    }
+
+    /// The newest leader epoch of the log, while it keeps this broker from leading.
+    pub fn epoch_ahead(&self) -> Option<LeaderEpoch> {
+        self.core.lock().epoch_ahead()
+    }
+
+    /// Waits until no replica on a living broker has records below `offset`. Answers the lowest offset that one has. Cancel-safe.
+    pub async fn low_watermark_from(&self, offset: Offset) -> Result<Offset, PartitionError> {
+        loop {
+            let mut heard = pin!(self.follower_heard.notified());
+            // Before the look: what is heard from here on counts.
+            heard.as_mut().enable();
+            let low_watermark = self.host.with_context(|context| self.core.lock().low_watermark(context))?;
+            if low_watermark >= offset {
+                return Ok(low_watermark);
+            }
+            heard.await;
+        }
+    }
+
+    /// Plans what a follower gets whose log agreed with this one: everything up to the log end, committed or not.
+    pub fn read_for_follower(
+        &self,
+        fetch: &FollowerFetch,
+        max_bytes: usize,
+        min_one_batch: bool,
+        now: Timestamp,
+    ) -> Result<Fetched, PartitionError> {
+        let published = self.published();
+        published.check_leader(fetch.leader_epoch)?;
+        // The follower keeps the records that this log has lost.
+        let nothing = || Fetched { log_start_offset: self.reader.deleted_end(), ..self.nothing_fetched(&published) };
+        if max_bytes == 0 && !min_one_batch {
+            return Ok(nothing());
+        }
+
+        let cuts = self.reader.cuts();
+        let plan = self.seek(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
+        let gap_end = if plan.first_batch_offset > fetch.fetch_offset { plan.first_batch_offset } else { 0 };
+        Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..nothing() })
+    }
+
+    /// Time has passed: followers that fell behind leave the in-sync replicas.
+    pub async fn look_after_followers(&self) {
+        self.follower_heard.notify_waiters();
+        if !self.progress().hangs() {
+            _ = tokio::time::timeout(LOG_PATIENCE, self.ask_again()).await;
+        }
+    }
+
+    /// The same however long the log is busy: a change of the in-sync replicas waits for it. Cancel-safe.
+    pub async fn ask_again(&self) {
+        let mut log = self.lock().await;
+        self.decide(&mut log, PartitionCore::on_tick);
+    }
+
+    /// The controller has answered a change of the in-sync replicas, or nobody has.
+    pub async fn on_alter_partition(&self, change: &AlterPartition, outcome: &AlterPartitionOutcome) {
+        let mut log = self.lock().await;
+        self.decide(&mut log, |core, context| core.on_alter_partition(change, outcome, context));
+    }
+}

@@ -1,0 +1,46 @@
+//! The log dir that holds a partition's log, and which log dir a failure belongs to.
+
+use std::sync::atomic::Ordering;
+
+use milena_partition_core::Standing;
+use milena_storage::error::DiskError;
+
+use super::Partition;
+use crate::replica::directories::Directory;
+use crate::replica::hanging::Progress;
+
+impl Partition {
+    /// Which of `log.dirs` holds it.
+    pub fn log_dir(&self) -> usize {
+        self.log_dir.load(Ordering::Acquire)
+    }
+
+    pub(super) fn directory(&self) -> &Directory {
+        &self.host.directories[self.log_dir()]
+    }
+
+    /// Tells whether its log dir hangs.
+    pub fn progress(&self) -> &Progress {
+        &self.directory().health.progress
+    }
+
+    /// Whether the log has failed, and its log dir has not.
+    pub fn has_failed_alone(&self) -> bool {
+        self.published.borrow().standing == Standing::Failed && !self.directory().health.is_offline()
+    }
+
+    /// The log lies in another log dir from now on. Call it under the append lock.
+    pub fn set_log_dir(&self, log_dir: usize) {
+        self.log_dir.store(log_dir, Ordering::Release);
+        self.directory().note_moved();
+    }
+
+    /// Whether a read or sync failed on a file that the log has left behind in another log dir: that one is offline then, and the log is not.
+    pub(super) fn failed_where_it_was(&self, error: &DiskError) -> bool {
+        if self.directory().holds(&error.path) {
+            return false;
+        }
+        let former = self.host.directories.iter().find(|directory| directory.holds(&error.path));
+        former.inspect(|directory| directory.fail(error)).is_some()
+    }
+}

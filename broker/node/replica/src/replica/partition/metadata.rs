@@ -1,0 +1,171 @@
+//! How a partition hears of new metadata and configuration. Both need the append lock, which a disk that hangs may hold, so they
+//! wait in the partition until it is free. A leadership that they end is resigned at once.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_metadata::image::{MetadataImage, PartitionRegistration};
+use milena_partition_core::{PartitionCore, Settings, Standing};
+use milena_storage::{Log, LogConfig, StorageError};
+
+use super::Partition;
+
+/// The newest changes that the partition has not acted on.
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    metadata: Option<(Arc<PartitionRegistration>, Arc<MetadataImage>)>,
+    /// With `producer.id.expiration.ms`.
+    config: Option<(Arc<LogConfig>, Settings, i64)>,
+    /// Whether a call of [`Partition::catch_up`] is to come.
+    is_awaited: bool,
+}
+
+impl Partition {
+    /// Acts on new metadata if that needs neither a wait nor a write. Returns whether the caller must run [`Partition::catch_up`].
+    pub(in crate::replica) fn offer_metadata(
+        &self,
+        registration: &Arc<PartitionRegistration>,
+        image: &Arc<MetadataImage>,
+    ) -> bool {
+        self.pending.lock().metadata = Some((Arc::clone(registration), Arc::clone(image)));
+        let must_catch_up = self.try_to_catch_up();
+        if self.pending.lock().metadata.is_some() {
+            self.follow_mandate();
+        }
+        must_catch_up
+    }
+
+    /// The same for a new configuration of the topic or the broker.
+    pub(in crate::replica) fn offer_config(
+        &self,
+        config: Arc<LogConfig>,
+        settings: Settings,
+        producer_id_expiration_ms: i64,
+    ) -> bool {
+        self.pending.lock().config = Some((config, settings, producer_id_expiration_ms));
+        self.try_to_catch_up()
+    }
+
+    fn try_to_catch_up(&self) -> bool {
+        let known_epoch = self.published.borrow().leader_epoch;
+        let mut pending = self.pending.lock();
+        if pending.is_awaited {
+            return false;
+        }
+
+        // A new leader writes its epoch.
+        let writes =
+            pending.metadata.as_ref().is_some_and(|(it, _)| it.leader == self.host.id && it.leader_epoch > known_epoch);
+        let log = if writes { None } else { self.log.try_lock().ok() };
+        pending.is_awaited = log.is_none();
+        drop(pending);
+
+        let Some(mut log) = log else { return true };
+        self.act_on_pending(&mut log);
+        false
+    }
+
+    /// Acts on what was offered, however long the log is busy.
+    pub(in crate::replica) async fn catch_up(&self) {
+        self.with_log(|log| self.act_on_pending(log)).await;
+    }
+
+    fn act_on_pending(&self, log: &mut Log) {
+        let Pending { metadata, config, .. } = std::mem::take(&mut *self.pending.lock());
+        if let Some((config, settings, producer_id_expiration_ms)) = config {
+            let config = super::in_phase(&config, log.config().mirror);
+            super::syncing::note_config(&self.host, &config);
+            self.config.store(Arc::clone(&config));
+            log.set_config(config);
+            log.set_producer_id_expiration_ms(producer_id_expiration_ms);
+            self.decide(log, |core, context| core.on_settings(settings, context));
+        }
+        if let Some((registration, image)) = metadata
+            && let Err(error) = self.lead_or_follow(log, &registration, &image)
+        {
+            let name = &self.topic_partition;
+            tracing::error!(target: "state.change.logger", "cannot follow the metadata of {name}: {error}");
+        }
+    }
+
+    /// Takes, keeps or gives up leadership, as the metadata says; what is offline stays so. Blocks: for a log that was just opened.
+    pub fn follow_metadata(
+        &self,
+        registration: &PartitionRegistration,
+        image: &MetadataImage,
+    ) -> Result<(), StorageError> {
+        self.with_log_blocking(|log| self.lead_or_follow(log, registration, image))
+    }
+
+    pub(super) fn lead_or_follow(
+        &self,
+        log: &mut Log,
+        registration: &PartitionRegistration,
+        image: &MetadataImage,
+    ) -> Result<(), StorageError> {
+        if self.is_offline() {
+            return Ok(());
+        }
+        self.follow_mirror(log, image);
+
+        // Tiered records and a mirror's stop offset are final. Until the log agrees with both, the partition has no leader here.
+        let is_elected = registration.leader == self.host.id;
+        let awaits_tier = is_elected && self.conflicts_with(&self.tier_in(image)).unwrap_or(true);
+        let awaits_cut = is_elected && self.passed_stop_offset(log, image).is_some();
+        let leaderless =
+            (awaits_tier || awaits_cut).then(|| PartitionRegistration { leader: -1, ..registration.clone() });
+        let registration = leaderless.as_ref().unwrap_or(registration);
+        let has_waited = self.tier_state.set_awaits_tier(awaits_tier) | self.set_awaits_cut(awaits_cut);
+        if has_waited && leaderless.is_none() {
+            self.core.lock().expect_metadata_again();
+        }
+
+        let before = self.published();
+        let effects = {
+            let mut core = self.core.lock();
+            let effects = core.on_metadata(registration, &self.host.context(image));
+            self.metadata_offset.store(image.offset, Ordering::Relaxed);
+            self.resign_if_outdated(&mut core);
+            effects
+        };
+        let begun = effects.start_leader_epoch.map_or(Ok(()), |leader_epoch| log.start_leader_epoch(leader_epoch));
+        if let Some(high_watermark) = effects.high_watermark {
+            log.on_high_watermark(high_watermark);
+        }
+        if let Some(change) = effects.alter_partition {
+            self.host.in_sync_changes.add(self.weak(), change);
+        }
+        self.on_log_changed(log);
+
+        let now = self.published();
+        let leader = now.followed_leader();
+        if now.standing == Standing::Led && registration.isr.len() < registration.replicas.len() {
+            // Those out of sync must fetch after this moment. What they said before it may have been forgotten just now.
+            self.followers.wake_all(self);
+        }
+        if (now.standing, now.leader_epoch) != (before.standing, before.leader_epoch) || leader.is_none() {
+            self.host.following.set_leader(self, leader);
+        } else {
+            // The leader may wait for a fetch before it counts this replica again. One that is in sync again is throttled no more.
+            self.host.following.ask(self);
+        }
+        begun
+    }
+
+    /// Stops leading if the metadata that the partition acts on is known to be outdated. Needs no append lock.
+    pub fn follow_mandate(&self) {
+        let mut core = self.core.lock();
+        self.resign_if_outdated(&mut core);
+        self.publish(&core);
+    }
+
+    fn resign_if_outdated(&self, core: &mut PartitionCore) {
+        // Another broker may have led in an epoch that was skipped.
+        let next_epoch = core.published().leader_epoch + 1;
+        let is_deposed = |it: &PartitionRegistration| it.leader != self.host.id || it.leader_epoch > next_epoch;
+        let is_deposed = self.pending.lock().metadata.as_ref().is_some_and(|(it, _)| is_deposed(it));
+        core.set_resigned(
+            is_deposed || self.host.mandate.is_fenced_since(self.metadata_offset.load(Ordering::Relaxed)),
+        );
+    }
+}

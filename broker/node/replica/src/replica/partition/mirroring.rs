@@ -1,0 +1,304 @@
+//! A partition of a mirrored topic. Until it has a stop offset, its leader appends only the source's batches.
+//!
+//! The log learns the [`MirrorPhase`] under the append lock, from the same metadata as its leader epoch. The stop raises that epoch,
+//! so no replica gets a record behind the stop offset before it knows that offset. [`crate::mirroring`] moves the log start.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::{Bytes, BytesMut};
+use milena_metadata::image::MetadataImage;
+use milena_metadata::mirror::MirrorState;
+use milena_partition_core::{FollowerFetch, ReadPosition, RefusedBatches};
+use milena_protocol::types::{NO_LEADER_EPOCH, ProducerEpoch, ProducerId};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::leader_epochs::EpochEndOffset;
+use milena_storage::{
+    AppendError, AppendInfo, Log, LogConfig, LogReader, MirrorPhase, Replicated, StorageError, TransactionalWriter,
+};
+use uuid::Uuid;
+
+use super::{AppendFailure, Partition, PartitionError, Refusal};
+use crate::metrics::traffic::Counted;
+
+/// The states in which a leader copies.
+const COPYING: [MirrorState; 3] = [MirrorState::Mirroring, MirrorState::Stopping, MirrorState::Ending];
+
+/// What a leader remembers about its mirror. It changes under the append lock.
+#[derive(Debug, Default)]
+pub(super) struct Mirrored {
+    /// The leader epoch in which the copy has ended.
+    ended_in: Option<LeaderEpoch>,
+    refused: RefusedBatches,
+    /// This broker is elected, and leads after [`Partition::cut_to_lead`].
+    awaits_cut: bool,
+}
+
+/// The phase of a partition by this metadata.
+pub(in crate::replica) fn mirror_phase(image: &MetadataImage, topic_id: Uuid, index: i32) -> MirrorPhase {
+    if image.mirrors.refuses_writes(topic_id, index).is_some() {
+        return MirrorPhase::Copying;
+    }
+    image.mirrors.partition(topic_id, index).stop_offset.map_or(MirrorPhase::None, MirrorPhase::Stopped)
+}
+
+/// A topic's configuration for one of its partitions. Only a mirrored partition gets a copy of its own.
+pub(in crate::replica) fn in_phase(config: &Arc<LogConfig>, mirror: MirrorPhase) -> Arc<LogConfig> {
+    if config.mirror == mirror { Arc::clone(config) } else { Arc::new(LogConfig { mirror, ..(**config).clone() }) }
+}
+
+impl Partition {
+    /// Appends the source's batches in this leader epoch, and returns the new log end. It may take only the first ones. A gap may
+    /// lie between `at` and the first batch.
+    ///
+    /// # Errors
+    /// `UnexpectedAppendOffset` if the log does not end at `at`, or the first batch begins below it; `Validation` for a wrong
+    /// checksum or order; `NotEnoughReplicas`, `NotLeader`, `NotCopying`, and those of the disk. Nothing was appended.
+    pub async fn append_mirrored(
+        &self,
+        leader_epoch: LeaderEpoch,
+        at: Offset,
+        mut records: BytesMut,
+        now: Timestamp,
+    ) -> Result<Offset, AppendFailure> {
+        let bytes = &mut records[..];
+        let stamped = self.checks.run(move || Replicated::stamped(bytes, leader_epoch)).map_err(AppendError::from)?;
+        let (mut log, _) = self.lock_to_append(Some(leader_epoch), -1).await?;
+        self.check_mirror(leader_epoch, &COPYING)?;
+
+        let result = self.write(|| log.append_mirrored(&stamped, at, leader_epoch, now)).await;
+        Ok(self.on_mirrored(&mut log, result)?)
+    }
+
+    /// Aborts the open transactions of a forced cut-over, and returns them as [`Partition::open_transactions`] does.
+    ///
+    /// # Errors
+    /// `NotCopying` unless the cut-over is forced; `NotEnoughReplicas`, `NotLeader`, and those of the disk.
+    pub async fn abort_mirrored_transactions(
+        &self,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<Vec<(ProducerId, ProducerEpoch, Offset)>, AppendFailure> {
+        let (mut log, _) = self.lock_to_append(Some(leader_epoch), 1).await?;
+        let open = log.open_transactions();
+        if open.is_empty() {
+            return Ok(open);
+        }
+        self.core.lock().check_append(Some(leader_epoch), -1)?;
+        self.check_mirror(leader_epoch, &[MirrorState::Forced])?;
+
+        let result = self.write(|| log.abort_open_transactions(leader_epoch, now)).await;
+        self.on_mirrored(&mut log, result)?;
+        Ok(open)
+    }
+
+    /// Ends the copy in this leader epoch, and returns the log end. `None` while a transaction is open. May be repeated.
+    ///
+    /// # Errors
+    /// `NotLeader`; `NotCopying` unless the topic is in the state `Ending` or `Forced`.
+    pub async fn end_mirror(&self, leader_epoch: LeaderEpoch) -> Result<Option<Offset>, PartitionError> {
+        let (log, _) = self.lock_to_append(Some(leader_epoch), 1).await?;
+        if !matches!(self.mirror_state(), Some(MirrorState::Ending | MirrorState::Forced)) {
+            return Err(Refusal::NotCopying.into());
+        }
+        if !log.open_transactions().is_empty() {
+            return Ok(None);
+        }
+        self.mirrored.lock().ended_in = Some(leader_epoch);
+        Ok(Some(log.log_end_offset()))
+    }
+
+    /// The producer, its epoch and the first offset of each open transaction, committed or not.
+    pub async fn open_transactions(&self) -> Vec<(ProducerId, ProducerEpoch, Offset)> {
+        self.lock().await.open_transactions()
+    }
+
+    /// As [`Log::last_aborts`].
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub async fn last_aborts(&self) -> Result<(Offset, Offset), PartitionError> {
+        self.with_log(|log| self.read(|_| log.last_aborts())).await
+    }
+
+    /// The last batch of the log, committed or not. `None` if the log on this disk has no record.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub async fn last_batch(&self) -> Result<Option<Bytes>, PartitionError> {
+        self.with_log(|_| self.read(LogReader::last_batch)).await
+    }
+
+    /// Whether clients may change the log. Appends check this again under the append lock.
+    ///
+    /// # Errors
+    /// `Mirrored`, or `MirrorStopping` during the cut-over.
+    pub fn check_writable(&self) -> Result<(), Refusal> {
+        if self.config.load().mirror == MirrorPhase::Copying { Err(self.refusal_of_clients()) } else { Ok(()) }
+    }
+
+    fn refusal_of_clients(&self) -> Refusal {
+        match self.mirror_state() {
+            Some(MirrorState::Mirroring | MirrorState::Paused | MirrorState::Failed) => Refusal::Mirrored,
+            // Without a state, the log is about to hear of its stop offset.
+            Some(MirrorState::Stopping | MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped) | None => {
+                Refusal::MirrorStopping
+            }
+        }
+    }
+
+    /// Whether a batch that is not the source's may be appended. `writer` is its producer, if it has one.
+    pub(super) fn admit(
+        &self,
+        log: &Log,
+        writer: impl FnOnce() -> Option<TransactionalWriter>,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        match log.config().mirror {
+            MirrorPhase::None => Ok(()),
+            MirrorPhase::Copying => {
+                let refusal = self.refusal_of_clients();
+                if let Some(writer) = writer().filter(|_| refusal == Refusal::MirrorStopping) {
+                    self.mirrored.lock().refused.add(writer, now);
+                }
+                Err(refusal)
+            }
+            MirrorPhase::Stopped(_) => match writer().filter(|writer| !log.knows_producer(writer.producer_id)) {
+                Some(writer) if self.mirrored.lock().refused.overtakes(writer, now) => Err(Refusal::MirrorStopping),
+                _ => Ok(()),
+            },
+        }
+    }
+
+    /// The state of its topic, while the log and the newest metadata both lack a stop offset.
+    fn mirror_state(&self) -> Option<MirrorState> {
+        let state = self.host.newest_image().mirrors.refuses_writes(self.topic_id, self.topic_partition.partition);
+        state.filter(|_| self.config.load().mirror == MirrorPhase::Copying)
+    }
+
+    fn check_mirror(&self, leader_epoch: LeaderEpoch, states: &[MirrorState]) -> Result<(), Refusal> {
+        let has_ended = self.mirrored.lock().ended_in == Some(leader_epoch);
+        let is_allowed = !has_ended && self.mirror_state().is_some_and(|state| states.contains(&state));
+        if is_allowed { Ok(()) } else { Err(Refusal::NotCopying) }
+    }
+
+    fn on_mirrored(&self, log: &mut Log, result: Result<AppendInfo, AppendError>) -> Result<Offset, AppendError> {
+        let info = self.on_appended(log, result)?;
+        if info.segment_rolled {
+            self.request_commit();
+        }
+        self.count(Counted::MessagesIn, u64::try_from(info.records).unwrap_or(0));
+        self.count(Counted::BytesIn, info.bytes as u64);
+        Ok(info.log_end_offset)
+    }
+
+    /// Whether this broker leads in this epoch, and its topic is in a state in which leaders copy.
+    pub(crate) fn check_copying(&self, leader_epoch: LeaderEpoch) -> Result<(), Refusal> {
+        if self.published().check_leader(-1)? != leader_epoch {
+            return Err(Refusal::NotLeader);
+        }
+        self.mirror_state().filter(|state| COPYING.contains(state)).map(drop).ok_or(Refusal::NotCopying)
+    }
+
+    /// Whether the copy may begin anew: neither the disk nor the tier has a record.
+    pub(crate) fn check_mirror_is_empty(&self, leader_epoch: LeaderEpoch) -> Result<(), Refusal> {
+        self.check_copying(leader_epoch)?;
+        self.check_mirror(leader_epoch, &COPYING)?;
+        let is_empty = self.reader.log_start_offset() == self.reader.log_end_offset()
+            && self.tier().is_none_or(|tier| tier.start == tier.end());
+        if is_empty { Ok(()) } else { Err(Refusal::OffsetOutOfRange) }
+    }
+
+    /// Lets a log without records start and end at `offset`.
+    pub(crate) async fn move_empty_mirror(
+        &self,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), PartitionError> {
+        let start = |log: &mut Log| -> Result<(), PartitionError> {
+            self.check_mirror_is_empty(leader_epoch)?;
+            if offset != log.log_end_offset() {
+                self.start_at(log, offset, now, write_checkpoints)?;
+                log.start_leader_epoch(leader_epoch)?;
+            }
+            Ok(())
+        };
+        self.with_log(start).await?;
+        self.tell_of_log_start();
+        Ok(())
+    }
+
+    /// Gives the log its phase. Call it under the append lock, before the core hears of the same metadata.
+    pub(super) fn follow_mirror(&self, log: &mut Log, image: &MetadataImage) {
+        let phase = mirror_phase(image, self.topic_id, self.topic_partition.partition);
+        if phase != log.config().mirror {
+            let config = in_phase(log.config(), phase);
+            self.config.store(Arc::clone(&config));
+            log.set_config(config);
+        }
+    }
+
+    /// The stop offset, if the log has records of the source beyond it. An earlier leader has copied them, and they were not
+    /// committed before a forced cut-over.
+    pub(super) fn passed_stop_offset(&self, log: &Log, image: &MetadataImage) -> Option<Offset> {
+        let mirrored = image.mirrors.partition(self.topic_id, self.topic_partition.partition);
+        let (offset, epoch) = mirrored.stop_offset.zip(mirrored.stop_epoch)?;
+        let is_uncommitted = (self.high_watermark()..log.log_end_offset()).contains(&offset);
+        (is_uncommitted && log.position().last_epoch <= epoch).then_some(offset)
+    }
+
+    /// Returns the previous value. Call it under the append lock.
+    pub(super) fn set_awaits_cut(&self, awaits_cut: bool) -> bool {
+        let before = std::mem::replace(&mut self.mirrored.lock().awaits_cut, awaits_cut);
+        self.host.awaits_cuts.fetch_or(awaits_cut, Ordering::AcqRel);
+        before
+    }
+
+    /// Truncates an elected log that has the source's records beyond the stop offset, and leads. Clients would otherwise meet the
+    /// source's producer ids and open transactions. Blocks; `write_checkpoints` is that of [`Partition::truncate_to`].
+    ///
+    /// # Errors
+    /// Those of the disk. Maintenance tries again.
+    pub fn cut_to_lead(
+        &self,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        if !self.mirrored.lock().awaits_cut {
+            return Ok(());
+        }
+        // This attempt may fail, or come before the metadata is published.
+        self.host.awaits_cuts.store(true, Ordering::Release);
+        self.with_log_blocking(|log| {
+            let image = self.host.image();
+            let is_current = image.offset >= self.metadata_offset.load(Ordering::Relaxed);
+            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+            let Some(registration) = registration.filter(|it| it.leader == self.host.id && is_current) else {
+                return Ok(());
+            };
+
+            if let Some(offset) = self.passed_stop_offset(log, &image) {
+                let (name, end) = (&self.topic_partition, log.log_end_offset());
+                self.truncate(log, offset, now, write_checkpoints)?;
+                self.on_log_changed(log);
+                tracing::info!(target: "kafka.log.LogManager", "truncated {name} from {end} to {offset}: its mirror has stopped there");
+            }
+            self.lead_or_follow(log, registration, &image)?;
+            self.host.unreported.add([self.topic_id]);
+            self.host.caught_up.send_replace(());
+            Ok(())
+        })
+    }
+
+    /// Sends a follower back to the stop offset if it has messages of formats 0 and 1 behind it. These have no leader epoch that
+    /// could show the divergence. Below the stop offset, all replicas have the source's records.
+    pub(super) fn diverges_at_stop(&self, log: &Log, fetch: &FollowerFetch) -> Option<ReadPosition> {
+        let end_offset = log.config().mirror.stop_offset()?;
+        let diverges = fetch.last_fetched_epoch == NO_LEADER_EPOCH
+            && fetch.fetch_offset > end_offset.max(fetch.log_start_offset)
+            && self.check_leader(fetch.leader_epoch).is_ok();
+        diverges.then_some(ReadPosition::Diverges(EpochEndOffset { leader_epoch: 0, end_offset }))
+    }
+}

@@ -1,0 +1,60 @@
+//! Consumers read from any replica, and the leader tells them of a nearer one (KIP-392).
+//!
+//! A follower serves what is committed as far as it knows. While consumers read from it, it has its leader tell of a moved high
+//! watermark at once. Source: `ReplicaManager.readFromLog`.
+
+use std::sync::atomic::Ordering;
+
+use milena_partition_core::{ClientMetadata, Standing};
+
+use super::reading::{FetchSpec, Fetched, Found};
+use super::{Partition, PartitionError, Refusal};
+
+/// A consumer that got its records has asked again before this time is over, or has gone.
+const READERS_RETURN_MS: i64 = 10_000;
+
+impl Partition {
+    /// Plans a read of a consumer that may be sent to another replica. `client` is given if there may be a nearer one.
+    ///
+    /// # Errors
+    /// As [`Partition::fetch`]. A follower answers `OffsetNotAvailable` for what it does not have yet.
+    pub fn fetch_from_replica(
+        &self,
+        spec: FetchSpec,
+        client: Option<&ClientMetadata<'_>>,
+    ) -> Result<Fetched, PartitionError> {
+        let published = self.published();
+        published.check_replica(spec.current_leader_epoch)?;
+        if published.standing == Standing::Led {
+            let nearest = client.and_then(|client| {
+                let core = self.core.lock();
+                self.host.with_context(|context| core.preferred_read_replica(client, spec.fetch_offset, context))
+            });
+            if let Some(nearest) = nearest {
+                let (found, log_start_offset) = (Found::OtherReplica(nearest), self.log_start_offset());
+                return Ok(Fetched { log_start_offset, found, ..self.nothing_fetched(&published) });
+            }
+        } else if spec.fetch_offset > self.reader.log_end_offset() {
+            return Err(Refusal::OffsetNotAvailable.into());
+        }
+        self.read_for_consumer(&published, spec)
+    }
+
+    /// A consumer waits for records here, for `max_wait_ms` at most. A follower's leader hears that it has readers.
+    pub fn on_reader_waits(&self, max_wait_ms: i32) {
+        if self.published().followed_leader().is_none() {
+            return;
+        }
+        let now = self.host.with_context(|context| context.now);
+        let until = now + i64::from(max_wait_ms) + READERS_RETURN_MS;
+        if self.has_readers_until_ms.fetch_max(until, Ordering::Relaxed) <= now {
+            self.host.following.ask(self);
+        }
+    }
+
+    /// Whether consumers read from this follower.
+    pub fn has_readers(&self) -> bool {
+        let until = self.has_readers_until_ms.load(Ordering::Relaxed);
+        until > 0 && until > self.host.with_context(|context| context.now)
+    }
+}

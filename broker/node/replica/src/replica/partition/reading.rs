@@ -1,0 +1,274 @@
+//! Reading from a partition: a plan on what the appender published, without the append lock; and what a failed read means.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_partition_core::{ReadPosition, read_position};
+use milena_protocol::file_range::FileRange;
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::disk::without_waiting;
+use milena_storage::error::DiskError;
+use milena_storage::leader_epochs::EpochEndOffset;
+use milena_storage::planted::{self, Bug};
+use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
+
+use super::{Partition, PartitionError, Published, Refusal};
+use crate::store_access::CachedChunk;
+
+/// Whose records a reader sees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Isolation {
+    /// Everything below the high watermark.
+    ReadUncommitted,
+    /// Everything below the last stable offset.
+    ReadCommitted,
+}
+
+/// What a fetch wants of one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct FetchSpec {
+    /// -1 skips the check.
+    pub current_leader_epoch: LeaderEpoch,
+    /// First offset wanted.
+    pub fetch_offset: Offset,
+    /// Epoch of the reader's last record, -1 unknown.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// Most bytes wanted; a negative number counts as 0.
+    pub max_bytes: i32,
+    /// Whose records.
+    pub isolation: Isolation,
+    /// Whether one whole batch comes even if it is larger than `max_bytes`.
+    pub min_one_batch: bool,
+    /// The time.
+    pub now: Timestamp,
+}
+
+/// What a fetch found in one partition.
+#[derive(Debug)]
+pub struct Fetched {
+    /// Exclusive end of what is on all in-sync replicas.
+    pub high_watermark: Offset,
+    /// Exclusive end of what is decided.
+    pub last_stable_offset: Offset,
+    /// First offset.
+    pub log_start_offset: Offset,
+    /// For readers of committed data: the aborted transactions among the records.
+    pub aborted: Option<Vec<AbortedTransaction>>,
+    /// Whether this broker follows another one.
+    pub is_followed: bool,
+    /// For followers: the log has no batch from the fetch offset up to this one. 0 without such a gap.
+    pub gap_end: Offset,
+    /// What the reader gets.
+    pub found: Found,
+}
+
+/// What a partition has for a reader.
+#[derive(Debug)]
+pub enum Found {
+    /// No batch lies between the fetch offset and the reader's bound, or the first one does not fit.
+    Nothing,
+    /// Batches in a segment of this broker, or in its cache of the tier.
+    Local(Box<LocalRange>),
+    /// The batches are on their way from the tier. The partition wakes its waiters when they have arrived.
+    Downloading,
+    /// The reader's log differs from this one behind this offset (KIP-595).
+    Diverging(EpochEndOffset),
+    /// The consumer should read from this broker instead (KIP-392).
+    OtherReplica(i32),
+}
+
+/// The plan of a read. Its bytes are neither read nor checked yet.
+#[derive(Debug)]
+pub struct LocalRange {
+    /// Batches, of which the first is whole and the last may be cut.
+    pub range: FileRange,
+    /// What these bytes must be.
+    pub check: Check,
+    /// Whether it ends at the log's end and all of it was appended moments ago: it is in the page cache.
+    pub just_written: bool,
+    /// The truncations of the log before the range was planned.
+    pub cuts: Cuts,
+}
+
+/// How the bytes of a [`LocalRange`] are checked.
+#[derive(Debug)]
+pub enum Check {
+    /// They lie in a segment.
+    Log(RangeCheck),
+    /// They lie in this chunk of the tier.
+    Tier(Arc<CachedChunk>),
+}
+
+impl Check {
+    /// Names their file in a message.
+    pub fn path(&self) -> PathBuf {
+        match self {
+            Self::Log(check) => check.path(),
+            Self::Tier(chunk) => chunk.path(),
+        }
+    }
+}
+
+impl Fetched {
+    fn nothing(published: &Published, bounds: &Bounds) -> Self {
+        Self {
+            high_watermark: published.high_watermark,
+            last_stable_offset: bounds.last_stable_offset,
+            log_start_offset: bounds.log_start_offset,
+            aborted: None,
+            is_followed: published.followed_leader().is_some(),
+            gap_end: 0,
+            found: Found::Nothing,
+        }
+    }
+
+    /// Exclusive end of what a consumer may read.
+    pub fn bound(&self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::ReadUncommitted => self.high_watermark,
+            Isolation::ReadCommitted => self.last_stable_offset,
+        }
+    }
+}
+
+impl Found {
+    /// The bytes of the planned range.
+    pub fn bytes(&self) -> usize {
+        if let Self::Local(local) = self { local.range.len } else { 0 }
+    }
+
+    /// Whether the reader must hear of it at once, without any records.
+    pub fn is_news(&self) -> bool {
+        matches!(self, Self::Diverging(_) | Self::OtherReplica(_))
+    }
+
+    /// Takes the planned range, and leaves `Nothing` in its place.
+    pub fn take_local(&mut self) -> Option<LocalRange> {
+        match std::mem::replace(self, Self::Nothing) {
+            Self::Local(local) => Some(*local),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
+}
+
+impl Partition {
+    /// Plans a read of a partition that this broker leads. Never takes the append lock, but may [seek](Partition::seek).
+    pub fn fetch(&self, spec: FetchSpec) -> Result<Fetched, PartitionError> {
+        let published = self.published();
+        published.check_leader(spec.current_leader_epoch)?;
+        self.read_for_consumer(&published, spec)
+    }
+
+    /// An answer without records.
+    pub(super) fn nothing_fetched(&self, published: &Published) -> Fetched {
+        Fetched::nothing(published, &self.reader.bounds(published.high_watermark, -1))
+    }
+
+    /// What a plan for at most `max_bytes` has found. It was made after `cuts`.
+    pub(super) fn found(plan: ReadPlan, cuts: Cuts, max_bytes: usize, now: Timestamp) -> Found {
+        let (Some(range), Some(check)) = (plan.range, plan.check) else { return Found::Nothing };
+        let just_written = range.len < max_bytes && check.is_just_written(now);
+        Found::Local(Box::new(LocalRange { range, check: Check::Log(check), just_written, cuts }))
+    }
+
+    /// `bound`, unless a test has planted a bug.
+    fn with_planted_bugs(&self, bound: Offset, fetched: &Fetched) -> Offset {
+        if planted::is(Bug::ServeAboveHighWatermark) {
+            self.reader.log_end_offset()
+        } else if planted::is(Bug::ServeOpenTransactions) {
+            fetched.high_watermark
+        } else {
+            bound
+        }
+    }
+
+    /// Plans a read of what is committed, as far as this replica knows.
+    pub(super) fn read_for_consumer(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
+        let local = self.read_locally(published, spec);
+        if self.host.has_tiers() { self.with_tier(local, published, spec) } else { local }
+    }
+
+    fn read_locally(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
+        let (cuts, epoch, start) = (self.reader.cuts(), spec.last_fetched_epoch, spec.fetch_offset);
+        let bounds = self.reader.bounds(published.high_watermark, epoch);
+        // Out of range, a consumer would skip records that may come back.
+        if start < bounds.log_start_offset && self.reader.lost_from().is_some_and(|from| from <= start) {
+            return Err(Refusal::OffsetNotAvailable.into());
+        }
+        let mut fetched = Fetched::nothing(published, &bounds);
+        if let ReadPosition::Diverges(end) = read_position(start, epoch, bounds.log_start_offset, bounds.epoch_end)? {
+            fetched.found = Found::Diverging(end);
+            return Ok(fetched);
+        }
+
+        let upper_bound = self.with_planted_bugs(fetched.bound(spec.isolation), &fetched);
+        let (max_bytes, min_one_batch) = (spec.max_bytes.max(0) as usize, spec.min_one_batch);
+        // Where the reader is at the end or the answer is full, only the offset is checked.
+        if start <= bounds.log_end_offset && (start >= upper_bound || (max_bytes == 0 && !min_one_batch)) {
+            fetched.aborted = (spec.isolation == Isolation::ReadCommitted).then(Vec::new);
+            return Ok(fetched);
+        }
+
+        let plan = if spec.isolation == Isolation::ReadCommitted {
+            let (plan, aborted) =
+                self.seek(|reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch))?;
+            // Kafka sends null with a first batch that exceeds a positive limit.
+            let is_too_large = plan.is_empty() && (1..plan.first_batch_bytes).contains(&max_bytes);
+            fetched.aborted = (!is_too_large).then_some(aborted);
+            plan
+        } else {
+            self.seek(|reader| reader.read(start, max_bytes, upper_bound, min_one_batch))?
+        };
+        fetched.found = Self::found(plan, cuts, max_bytes, spec.now);
+        Ok(fetched)
+    }
+
+    /// Reads from the log's files. What a device refuses takes the log dir offline, as Kafka's `LogDirFailureChannel` does,
+    /// and bytes that are not those that were written the partition alone.
+    pub fn read<T>(&self, read: impl FnOnce(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
+        let cuts = self.reader.cuts();
+        read(&self.reader).map_err(|error| self.on_read_error(error, cuts))
+    }
+
+    /// The same for a search on a thread of the runtime. If it needs the device, it runs again where the runtime can replace the
+    /// thread. Later searches of the task need no further hand-over until it yields. Hold no blocking lock that others need.
+    pub fn seek<T>(&self, seek: impl Fn(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
+        self.read(|reader| match without_waiting(|| seek(reader)) {
+            Err(error) if error.would_block() => crate::env::blocking(|| seek(reader)),
+            result => result,
+        })
+    }
+
+    /// The bytes between two offsets. Returns `i32::MAX` if counting them would need the disk.
+    pub(super) fn bytes_at_most(&self, from: Offset, to: Offset) -> i64 {
+        without_waiting(|| self.reader.bytes_between(from, to)).map_or(i64::from(i32::MAX), |bytes| bytes as i64)
+    }
+
+    /// A read that was planned at `cuts` has failed. If a truncation took its bytes, the reader is sent to look for the leader.
+    pub fn on_read_error(&self, error: ReadError, cuts: Cuts) -> PartitionError {
+        match error {
+            ReadError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
+            _ if self.reader.was_cut_since(cuts) => Refusal::NotLeader.into(),
+            ReadError::Disk(error) => self.on_read_failure(error),
+            ReadError::Corrupt(error) => self.on_damage(&error),
+            ReadError::Undecodable(error) => PartitionError::Storage(StorageError::Corrupt(error)),
+        }
+    }
+
+    /// The device refused to read.
+    pub fn on_read_failure(&self, error: DiskError) -> PartitionError {
+        // Files go with their topic or by retention, and without descriptors nothing is wrong with the disk.
+        let is_gone = error.source.kind() == std::io::ErrorKind::NotFound;
+        if !self.is_retired() && !is_gone && !error.is_full() && !self.failed_where_it_was(&error) {
+            self.fail_log_dir(&error);
+            return Refusal::Offline.into();
+        }
+        if is_gone && !self.is_retired() {
+            self.host.damage.on_missing(self.place(), &error.path);
+        }
+        PartitionError::Storage(StorageError::Disk(error))
+    }
+}

@@ -1,0 +1,296 @@
+//! A partition whose older records are in remote storage.
+//!
+//! ```text
+//!  tier.start              local start          tier.end()          log end
+//!      [ only in the store )[ in both places     )[ only on the disks )
+//! ```
+//!
+//! The metadata has the tier. The log is the local part alone, and replication knows only that: followers follow their leader's
+//! local start. No replica drops a record at or above `tier.end()`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use milena_metadata::image::MetadataImage;
+use milena_metadata::record::Tier;
+use milena_partition_core::FollowerAction;
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::planted::{self, Bug};
+use milena_storage::{Log, LogReader, MirrorPhase, Reason, StorageError, TimestampOffset};
+
+use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
+use super::{Partition, PartitionError, Published, Refusal};
+use crate::store_access::{Place, Remote, TierError, Wake};
+
+impl Partition {
+    pub(crate) fn place(&self) -> Place {
+        (self.topic_id, self.topic_partition.partition)
+    }
+
+    /// Its tier, if it is tiered.
+    pub fn tier(&self) -> Option<Tier> {
+        self.host.has_tiers().then(|| self.tier_in(&self.host.newest_image())).filter(Tier::is_on)
+    }
+
+    pub(crate) fn tier_in(&self, image: &MetadataImage) -> Tier {
+        image.tiers.get(self.topic_id, self.topic_partition.partition)
+    }
+
+    /// The first offset of the whole log, as clients see it.
+    pub fn log_start_offset(&self) -> Offset {
+        self.tier().map_or_else(|| self.reader.log_start_offset(), |tier| tier.start)
+    }
+
+    /// The leader epoch of the record at `offset`; -1 if this broker does not know it.
+    pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
+        let of_tier = |tier: Tier| {
+            let is_one_epoch = tier.manifest.is_some_and(|it| it.end_epoch == tier.start_epoch && offset < it.end);
+            (offset == tier.start || is_one_epoch).then_some(tier.start_epoch)
+        };
+        self.reader.epoch_for_offset(offset).or_else(|| self.tier().and_then(of_tier)).unwrap_or(-1)
+    }
+
+    fn remote(&self) -> Result<&Arc<Remote>, TierError> {
+        self.host.remote.get().ok_or_else(|| TierError::Local("this broker has no remote store".to_owned()))
+    }
+
+    /// Wakes its consumers and its fetcher after a download.
+    fn wake(&self) -> Wake {
+        let this = self.weak();
+        Box::new(move || {
+            if let Some(this) = this.upgrade() {
+                this.fetch_waiters.wake_all();
+                this.host.following.ask(&this);
+            }
+        })
+    }
+
+    /// Completes the outcome of a local read. The tier is looked at afterwards, so it has what retention took meanwhile.
+    pub(super) fn with_tier(
+        &self,
+        local: Result<Fetched, PartitionError>,
+        published: &Published,
+        spec: FetchSpec,
+    ) -> Result<Fetched, PartitionError> {
+        let (offset, local_start) = (spec.fetch_offset, self.reader.log_start_offset());
+        let Some(tier) = self.tier() else { return local };
+        match local {
+            _ if offset < tier.start => return Err(Refusal::OffsetOutOfRange.into()),
+            Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) if offset < local_start => {}
+            local => return local.map(|fetched| Fetched { log_start_offset: tier.start, ..fetched }),
+        }
+        if offset >= tier.end() {
+            // This broker's metadata is behind that of its leader, or behind the store.
+            return Err(Refusal::OffsetNotAvailable.into());
+        }
+
+        let aborted = (spec.isolation == Isolation::ReadCommitted).then(Vec::new);
+        let mut fetched = Fetched { log_start_offset: tier.start, aborted, ..self.nothing_fetched(published) };
+        let max_bytes = spec.max_bytes.max(0) as usize;
+        if max_bytes == 0 && !spec.min_one_batch {
+            return Ok(fetched);
+        }
+        // Everything in the tier is committed and decided, so no bound applies.
+        match self
+            .remote()?
+            .plan((self.place(), &tier, local_start), offset, max_bytes, spec.min_one_batch, || self.wake())
+        {
+            Ok(Some(planned)) => {
+                let (check, cuts) = (Check::Tier(planned.chunk), self.reader.cuts());
+                fetched.found =
+                    Found::Local(Box::new(LocalRange { range: planned.range, check, just_written: false, cuts }));
+                fetched.aborted = fetched.aborted.and(Some(planned.aborted));
+            }
+            Ok(None) => {}
+            Err(TierError::NotYet) => fetched.found = Found::Downloading,
+            Err(_) if planted::is(Bug::SkipUnreadableTier) => return Err(Refusal::OffsetOutOfRange.into()),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(fetched)
+    }
+
+    /// The first record of the whole log with `timestamp` or a later one, if it lies below `bound`.
+    ///
+    /// # Errors
+    /// Those of the store and the disk; `OffsetNotAvailable` if records have left the disk during the search.
+    pub async fn offset_for_timestamp(
+        &self,
+        timestamp: Timestamp,
+        bound: Offset,
+    ) -> Result<Option<TimestampOffset>, PartitionError> {
+        let local_start = self.reader.log_start_offset();
+        if let Some(found) = self.search_tier(timestamp, local_start).await? {
+            return Ok(Some(found).filter(|found| found.offset < bound));
+        }
+        let found = crate::env::blocking(|| self.read(|reader| reader.offset_for_timestamp(timestamp, bound)))?;
+        if self.reader.log_start_offset() > local_start && self.tier().is_some() {
+            return Err(Refusal::OffsetNotAvailable.into());
+        }
+        Ok(found)
+    }
+
+    /// The first record with the largest timestamp of the whole log.
+    ///
+    /// # Errors
+    /// Those of the store and the disk.
+    pub async fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, PartitionError> {
+        let local = crate::env::blocking(|| self.read(LogReader::max_timestamp_offset))?;
+        let local_start = self.reader.log_start_offset();
+        let to_beat = local.map_or(0, |local| local.timestamp);
+        let may_have_it =
+            |tier: &Tier| tier.start < local_start && tier.manifest.is_some_and(|it| it.max_timestamp >= to_beat);
+        let Some(tier) = self.tier().filter(may_have_it) else { return Ok(local) };
+
+        match Box::pin(self.remote()?.max_timestamp(self.place(), &tier)).await? {
+            timestamp if timestamp >= to_beat => Ok(self.search_tier(timestamp, local_start).await?.or(local)),
+            _ => Ok(local),
+        }
+    }
+
+    async fn search_tier(
+        &self,
+        timestamp: Timestamp,
+        local_start: Offset,
+    ) -> Result<Option<TimestampOffset>, PartitionError> {
+        match self.tier() {
+            Some(tier) if tier.end() < local_start => Err(Refusal::OffsetNotAvailable.into()),
+            Some(tier) => Ok(Box::pin(self.remote()?.search((self.place(), &tier, local_start), timestamp)).await?),
+            None => Ok(None),
+        }
+    }
+
+    /// Raises the local start over segments that are tiered and have expired, once the store has shown their objects. Call it
+    /// under the append lock.
+    ///
+    /// Followers follow their leader's start. One that ends below the tier may not get that far, on a full disk for example.
+    pub(crate) fn apply_local_retention(&self, log: &mut Log, now: Timestamp) -> Result<(), StorageError> {
+        let (Some(tier), Ok(remote)) = (self.tier(), self.remote()) else { return Ok(()) };
+        let is_full = self.directory().health.is_full() && !planted::is(Bug::KeepTieredOnFullDisk);
+        let is_behind = log.log_end_offset() < tier.end() && is_full;
+        if !(self.leader_epoch().is_some() || is_behind) || remote.lacks(self.place(), &tier) {
+            return Ok(());
+        }
+        let (segments, high_watermark) =
+            (log.segments(), if is_behind { log.log_end_offset() } else { self.high_watermark() });
+        // The next leader of a mirror compares the last batch with the source's, so that stays on the disk.
+        let keeps_last = !is_behind && log.config().mirror == MirrorPhase::Copying;
+        let high_watermark = if keeps_last { high_watermark.min(log.log_end_offset() - 1) } else { high_watermark };
+        let has_bug = planted::is(Bug::RetainBeforeCommit) && self.reader.closed_from(tier.end()).0 > 1;
+        let mut tiered_end = tier.end();
+        if !is_behind && self.host.newest_image().features.checks_replicas() {
+            let (_, wanted_end) = log.locally_expired(now, high_watermark, tiered_end)?;
+            let shown_end = self.tier_state.ask_for_objects(wanted_end.filter(|end| *end > log.log_start_offset()));
+            tiered_end = tiered_end.min(shown_end.max(log.log_start_offset()));
+        }
+        log.apply_local_retention(now, high_watermark, if has_bug { high_watermark } else { tiered_end })?;
+        if log.segments() > segments {
+            self.request_commit();
+        }
+        Ok(())
+    }
+
+    /// Whether the segments below the local start must stay until the store has shown their objects. A follower takes its start
+    /// from its leader, which may never have had these records, and so has not asked for them.
+    pub(crate) fn awaits_objects(&self) -> bool {
+        let (first, start) = (self.reader.first_base_offset(), self.reader.log_start_offset());
+        let has_last_copies = first < start
+            && self.tier().is_some_and(|tier| tier.start < start)
+            && self.reader.end_after_bytes(first, 0) <= start;
+        has_last_copies
+            && !self.tier_state.has_shown(start)
+            && self.remote().is_ok()
+            && self.host.newest_image().features.checks_replicas()
+            && !self.directory().health.is_full()
+            && self.tier_state.ask_for_objects(Some(start)) < start
+    }
+
+    /// Where a follower begins instead, and with which producers, if `action` would empty its log behind tiered records.
+    ///
+    /// # Errors
+    /// `OffsetNotAvailable` until the metadata and the download are there; those of the store.
+    pub(super) fn restart_instead_of(&self, action: FollowerAction) -> Result<Option<(Offset, Bytes)>, PartitionError> {
+        let offset = match action {
+            FollowerAction::StartAt(offset) => offset,
+            FollowerAction::TruncateTo(offset) if offset < self.reader.log_start_offset() => offset,
+            _ => return Ok(None),
+        };
+        let tier = match self.tier() {
+            Some(tier) if !milena_tier::needs_restart(&tier, offset) => return Ok(None),
+            Some(tier) if offset <= tier.end() => tier,
+            None if offset == 0 || !self.config.load().remote_storage_enable => return Ok(None),
+            // This broker's metadata is behind that of its leader.
+            _ => return Err(Refusal::OffsetNotAvailable.into()),
+        };
+
+        let (remote, is_empty) = (self.remote()?, self.reader.log_start_offset() == self.reader.log_end_offset());
+        let offset = if is_empty && remote.begins_at_the_end() { tier.end() } else { offset };
+        match remote.cached_producers(self.place(), &tier, offset, || self.wake()) {
+            Err(TierError::NotYet) => Err(Refusal::OffsetNotAvailable.into()),
+            outcome => Ok(Some(outcome?)),
+        }
+    }
+
+    /// Empties the log. It begins at `offset`, with the producers of a snapshot.
+    pub(super) fn restart(
+        &self,
+        log: &mut Log,
+        (offset, producers): (Offset, Bytes),
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        tracing::info!(
+            target: "kafka.log.remote.RemoteLogManager",
+            "{} begins anew at offset {offset}: the records before it are in remote storage", self.topic_partition
+        );
+        let from = offset.min(log.log_start_offset());
+        let restarted = self.cut(log, from, write_checkpoints, |log| {
+            log.restart_with_producers(offset, &producers, now, Reason::Tiered)
+        });
+        if let Err(StorageError::Disk(error)) = &restarted
+            && error.is_full()
+        {
+            self.note_full(error);
+        }
+        restarted
+    }
+
+    /// Whether the log ends below the tier, or has other records there.
+    pub(crate) fn conflicts_with(&self, tier: &Tier) -> Result<bool, PartitionError> {
+        if tier.is_on() { self.seek(|reader| milena_tier::conflicts(tier, reader)) } else { Ok(false) }
+    }
+
+    /// Replaces a log that conflicts with the tier by an empty one at its end, and leads. Cancel-safe.
+    ///
+    /// # Errors
+    /// Those of the store and the disk; `NotLeader` if the metadata has changed meanwhile.
+    pub async fn restart_to_lead(
+        &self,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), PartitionError> {
+        let tier = self.tier_in(&self.host.image());
+        let has_records = milena_tier::needs_restart(&tier, tier.end());
+        let producers =
+            if has_records { Some(self.remote()?.producers(self.place(), &tier, tier.end()).await?.1) } else { None };
+
+        self.with_log(|log| {
+            let image = self.host.image();
+            let is_current =
+                image.offset >= self.metadata_offset.load(Ordering::Relaxed) && self.tier_in(&image) == tier;
+            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+            let registration =
+                registration.filter(|it| it.leader == self.host.id && is_current && self.tier_state.awaits_tier());
+            let registration = registration.ok_or(Refusal::NotLeader)?;
+            if self.conflicts_with(&tier)? {
+                match producers {
+                    Some(producers) => self.restart(log, (tier.end(), producers), now, write_checkpoints)?,
+                    None => self.start_at(log, tier.end(), now, write_checkpoints)?,
+                }
+                self.on_log_changed(log);
+            }
+            Ok(self.lead_or_follow(log, registration, &image)?)
+        })
+        .await
+    }
+}

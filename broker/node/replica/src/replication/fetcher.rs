@@ -1,0 +1,408 @@
+//! Fetches from one leader for the partitions of one lane, and passes the answers to them.
+//!
+//! The fetcher has one connection and one fetch session. A request names only the partitions whose position has changed.
+//! If a position changes while a request waits at the leader, a second request is sent, and the leader answers the first.
+//! On a long link the leader sends ahead, into the further requests that `window` allows.
+//! Source: `AbstractFetcherThread`, `ReplicaFetcherThread`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_net::PeerStream;
+use milena_partition_core::FetchPosition;
+use milena_protocol::fetch_request::{Lane, Replica, Stream};
+use milena_storage::planted::{self, Bug};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::messages::{self, Answer, Asked, Limits, Row, Session};
+use super::questions::Questions;
+use super::throttled::Throttled;
+use super::window::Window;
+use crate::brokers::Brokers;
+use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
+use crate::node::ReplicaNode;
+use crate::replica::followed::{Followed, Key, key_of};
+use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
+
+/// A leader without any news answers so many times within `replica.socket.timeout.ms`, to show that it lives.
+const IDLE_ANSWERS: i32 = 6;
+/// The first pause after a refusal. It is short, because usually one of the brokers is about to get newer metadata.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
+const USELESS_ANSWERS_MAX: u32 = 6;
+/// Maximum partitions in one request. It then fits into the socket buffers, so both brokers cannot block on a write.
+const PARTITIONS_MAX: usize = 1_000;
+/// The leader sends at least one batch, however large it is.
+const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
+
+/// Follows one leader.
+pub(super) struct Fetcher {
+    pub(super) node: Arc<ReplicaNode>,
+    pub(super) brokers: Arc<Brokers>,
+    pub(super) leader: i32,
+    pub(super) lane: Lane,
+    pub(super) followed: Arc<Followed>,
+}
+
+/// A connection to the leader, with its unanswered fetches.
+struct Connection {
+    stream: PeerStream,
+    session: Session,
+    limits: Limits,
+    window: Window,
+    /// Whether the last answer was empty.
+    is_idle: bool,
+    /// Partitions that the leader has not answered yet.
+    asked: Questions,
+    /// How long the leader may be silent while a request is in flight.
+    answer_timeout: Duration,
+}
+
+/// Partitions whose last fetch failed, and when to fetch them again.
+#[derive(Default)]
+struct Refused {
+    until: BTreeSet<(Instant, Key)>,
+    /// Failures of each partition since its last success.
+    counts: BTreeMap<Key, u32>,
+}
+
+impl Refused {
+    fn add(&mut self, key: Key, pause_max: Duration, now: Instant) {
+        let count = self.counts.entry(key).or_default();
+        let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(*count)).min(pause_max.max(PAUSE_MIN));
+        *count = count.saturating_add(1);
+        self.until.insert((now + pause, key));
+    }
+
+    fn count(&self, key: &Key) -> u32 {
+        self.counts.get(key).copied().unwrap_or(0)
+    }
+
+    fn served(&mut self, key: &Key) {
+        self.counts.remove(key);
+    }
+
+    /// Waits until the first pause ends. Cancel-safe.
+    async fn over(&self) {
+        match self.until.first() {
+            Some((until, _)) => sleep_until(*until).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn take(&mut self, now: Instant) -> Vec<Key> {
+        let over = self.until.iter().take_while(|(until, _)| *until <= now).count();
+        (0..over).filter_map(|_| self.until.pop_first()).map(|(_, key)| key).collect()
+    }
+}
+
+impl Fetcher {
+    /// Fetches and reconnects for ever. Without partitions it waits, because the leader may get some again.
+    pub(super) async fn run(self) -> Infallible {
+        let mut pause = PAUSE_MIN;
+        loop {
+            // Without a connection there is no state to remove for these partitions.
+            self.followed.take_forgotten();
+            while self.followed.is_empty() {
+                self.brokers.unreachable_leaders.lock().remove(&self.leader);
+                self.followed.due().await;
+                pause = PAUSE_MIN;
+            }
+            let error = match self.connect().await {
+                Ok(connection) => {
+                    pause = PAUSE_MIN;
+                    self.node.departed.remove(self.leader);
+                    self.brokers.unreachable_leaders.lock().remove(&self.leader);
+                    let Err(error) = self.follow(connection).await else {
+                        sleep(PAUSE_MIN).await;
+                        continue;
+                    };
+                    if !self.followed.is_empty() {
+                        self.node.departed.add(self.leader);
+                    }
+                    error.to_string()
+                }
+                Err(error) => {
+                    let error = format!("{error} ({})", self.brokers.place_of(self.leader));
+                    self.brokers.unreachable_leaders.lock().insert(self.leader, error.clone());
+                    error
+                }
+            };
+            let (id, leader) = (self.node.id, self.leader);
+            tracing::info!(
+                target: "kafka.server.ReplicaFetcherThread",
+                "[ReplicaFetcher replicaId={id}, leaderId={leader}] no connection to the leader: {error}"
+            );
+            sleep(pause).await;
+            pause = (pause * 2).min(self.backoff());
+        }
+    }
+
+    /// `replica.fetch.backoff.ms`
+    fn backoff(&self) -> Duration {
+        Duration::from_millis(self.node.settings().replica_fetch_backoff_ms.max(1) as u64)
+    }
+
+    /// Fetches until the connection fails. Returns `Ok` when the SASL session or the throttle needs a new connection, or when rows
+    /// in flight could be taken for answers to later fetches.
+    async fn follow(&self, mut connection: Connection) -> io::Result<()> {
+        self.followed.ask_all();
+        let (mut refused, mut throttled) = (Refused::default(), Throttled::default());
+        let quota = &self.node.replication_quotas.follower;
+        let mut limits = quota.changes();
+        // The partitions of the last answers.
+        let mut again = Vec::new();
+        loop {
+            if connection.stream.is_expiring() {
+                return Ok(());
+            }
+            if connection.window.has_room() {
+                for key in self.followed.take_forgotten() {
+                    connection.asked.remove(&key);
+                    refused.served(&key);
+                    throttled.remove(&key);
+                    // The partition may have returned to this leader, and its new fetch was removed just now.
+                    self.followed.ask([key]);
+                }
+                if !self.ask_for_due(&mut connection, &mut throttled, &refused, std::mem::take(&mut again)).await? {
+                    return Ok(());
+                }
+            }
+            let may_ask = connection.window.has_room();
+            tokio::select! {
+                biased;
+                rows = connection.answer(), if connection.window.under_way() > 0 => {
+                    if !self.take_rows(rows?, &mut connection, &mut refused, &mut again).await {
+                        return Ok(());
+                    }
+                    throttled.on_answer();
+                }
+                () = self.followed.due(), if may_ask => {}
+                () = limits.next() => self.followed.ask(throttled.take_all()),
+                () = quota.relief(&*self.node.clock), if may_ask && throttled.is_ready() => {
+                    let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
+                    // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
+                    let sharing = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
+                    let count = (response_bytes / partition_bytes.max(1) / i32::from(sharing)).max(1) as usize;
+                    self.followed.ask(throttled.next_turn(count.min(connection.window.share(PARTITIONS_MAX))));
+                }
+                () = refused.over() => self.followed.ask(refused.take(Instant::now())),
+            }
+        }
+    }
+
+    /// Passes the rows of an answer to their partitions, and adds those that may fetch at once to `again`. Returns false if the
+    /// connection must end: a leader of an earlier release may still send rows for a log that has been cut.
+    async fn take_rows(
+        &self,
+        rows: Vec<Row>,
+        Connection { asked, window, is_idle, .. }: &mut Connection,
+        refused: &mut Refused,
+        again: &mut Vec<Arc<Partition>>,
+    ) -> bool {
+        let (received, mut bytes, mut continues_stream, mut may_go_on) = (Instant::now(), 0, false, true);
+        *is_idle = rows.is_empty();
+        for row in rows {
+            let Some((partition, read_for)) = asked.answered(&row) else { continue };
+            let Some(partition) = partition.upgrade() else { continue };
+            let cuts = partition.reader().cuts();
+            let is_served = self.take_over(&partition, read_for, &row.answer, refused.count(&row.key)).await;
+            if row.read_for.is_none()
+                && partition.reader().was_cut_since(cuts)
+                && !planted::is(Bug::RowAnswersNewestFetch)
+            {
+                asked.remove(&row.key);
+                may_go_on = false;
+            }
+
+            if is_served {
+                refused.served(&row.key);
+                again.push(partition);
+                bytes += row.record_bytes();
+                continues_stream |= row.next.is_some();
+            } else {
+                if asked.has_stream(&row.key) {
+                    asked.remove(&row.key);
+                }
+                refused.add(row.key, self.backoff(), Instant::now());
+            }
+        }
+        window.on_answer(bytes, continues_stream, received);
+        may_go_on
+    }
+
+    /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
+    /// Returns false if the connection must end: a stream has come under the throttle, and the leader would go on with it.
+    async fn ask_for_due(
+        &self,
+        connection: &mut Connection,
+        throttled: &mut Throttled,
+        refused: &Refused,
+        again: Vec<Arc<Partition>>,
+    ) -> io::Result<bool> {
+        let reports_compaction = self.node.image().features.replicas_report_compaction();
+        let (mut questions, mut has_throttled) = (Vec::new(), false);
+        for partition in self.followed.take_due(again, connection.window.share(PARTITIONS_MAX)) {
+            let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
+            if !reports_compaction {
+                fetch.cleaned = 0;
+            }
+            let (high_watermark, has_readers) = (partition.high_watermark(), partition.has_readers());
+            let question = Asked { key: key_of(&partition), fetch, high_watermark, has_readers, stream: Stream::None };
+            if leader != self.leader || connection.asked.has(&question) {
+                continue;
+            }
+
+            let is_limited = self.is_limited(&partition);
+            if is_limited && connection.asked.has_stream(&question.key) {
+                return Ok(false);
+            }
+            if !is_limited || !partition.lags() {
+                throttled.remove(&question.key);
+            } else if throttled.admits(question.key) {
+                has_throttled = true;
+            } else {
+                continue;
+            }
+            let may_open = !is_limited && connection.window.wants_streams() && refused.count(&question.key) == 0;
+            questions.push(connection.asked.add(question, partition.weak(), may_open));
+        }
+
+        if has_throttled {
+            // The next throttled partitions wait for this answer, so the leader must send it at once.
+            connection.send(&questions, Limits { wait_ms: 0, idle_wait_ms: 0, ..connection.next_limits() }).await?;
+            throttled.on_request(connection.window.under_way());
+        } else if !questions.is_empty() {
+            connection.send(&questions, connection.next_limits()).await?;
+        }
+        connection.keep_waiting().await.map(|()| true)
+    }
+
+    /// Whether the follower throttle applies while the replica lags. One that is in sync is exempt: producers may wait for it.
+    fn is_limited(&self, partition: &Partition) -> bool {
+        let ReplicaNode { replicas, replication_quotas, id, .. } = &*self.node;
+        replication_quotas.follower.is_throttled(&partition.topic_partition) && !replicas.is_in_sync(partition, *id)
+    }
+
+    async fn connect(&self) -> io::Result<Connection> {
+        let settings = Arc::clone(&self.node.settings());
+        let wait_ms = settings.replica_fetch_wait_max_ms.max(1);
+        let stream = self.brokers.connect(self.leader, settings.replica_socket_receive_buffer_bytes).await?;
+        let replica = Replica {
+            id: self.node.id,
+            epoch: self.node.broker_epoch,
+            incarnation_id: Some(self.node.controller.incarnation_id().unwrap_or_default()),
+            serves_consumers: true,
+            keeps_waiting: true,
+            lane: self.lane,
+            idle_wait_ms: 0,
+        };
+        // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.
+        let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
+        let partition_bytes = settings.replica_fetch_max_bytes;
+        let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_ANSWERS;
+        let mut connection = Connection {
+            stream,
+            session: Session::new(replica, NO_SESSION, INITIAL_EPOCH)?,
+            limits: Limits { wait_ms, idle_wait_ms, response_bytes, partition_bytes },
+            window: Window::new(response_bytes as usize, partition_bytes.max(0) as usize),
+            is_idle: false,
+            asked: Questions::default(),
+            answer_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
+        };
+        connection.open().await?;
+        Ok(connection)
+    }
+
+    /// Passes an answer to its partition. Returns false if the next fetch must wait.
+    /// `failures` is the number of the partition's failed fetches in a row.
+    async fn take_over(&self, partition: &Partition, read_for: FetchPosition, answer: &Answer, failures: u32) -> bool {
+        let name = &partition.topic_partition;
+        let answer = match *answer {
+            Answer::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
+                self.node.replication_quotas.follower.record(name, records.len(), self.node.clock.monotonic());
+                LeadersAnswer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
+            }
+            Answer::Other(answer) => LeadersAnswer::Other(answer),
+            Answer::Refused(error) => {
+                tracing::debug!(
+                    target: "kafka.server.ReplicaFetcherThread",
+                    "broker {} does not serve {name}: {error}", self.leader
+                );
+                return false;
+            }
+        };
+        let write_checkpoints = || self.node.replicas.write_bounds(partition);
+        match partition.on_fetch_answer(read_for, answer, self.node.now(), write_checkpoints).await {
+            Ok(is_useful) => {
+                if !is_useful && failures == USELESS_ANSWERS_MAX {
+                    tracing::warn!(
+                        target: "kafka.server.ReplicaFetcherThread",
+                        "{name} makes no progress: the log of broker {} does not continue this one, which ends at offset {} in leader epoch {}",
+                        self.leader, read_for.fetch_offset, read_for.last_fetched_epoch
+                    );
+                }
+                is_useful
+            }
+            // The partition waits for what it needs of the tier.
+            Err(AppendFailure::Partition(PartitionError::Refused(Refusal::OffsetNotAvailable))) => false,
+            Err(error) => {
+                if failures == 0 {
+                    tracing::warn!(
+                        target: "kafka.server.ReplicaFetcherThread",
+                        "cannot take over what broker {} has of {name}, and will ask again: {error}", self.leader
+                    );
+                }
+                false
+            }
+        }
+    }
+}
+
+impl Connection {
+    /// Opens the fetch session. The leader answers this empty request at once with the session's id.
+    async fn open(&mut self) -> io::Result<()> {
+        self.send(&[], self.next_limits()).await?;
+        let (id, _) = self.receive().await?;
+        self.window.on_answer(0, false, Instant::now());
+        if id == NO_SESSION {
+            return Err(io::Error::other("the leader does not know this broker yet"));
+        }
+        self.session.id = id;
+        Ok(())
+    }
+
+    fn next_limits(&self) -> Limits {
+        let idle_wait_ms = if self.is_idle { self.limits.idle_wait_ms } else { 0 };
+        Limits { idle_wait_ms, response_bytes: self.window.answer_bytes() as i32, ..self.limits }
+    }
+
+    /// Sends empty requests, until enough of them wait for the unanswered partitions.
+    async fn keep_waiting(&mut self) -> io::Result<()> {
+        while !self.asked.is_empty() && (self.window.under_way() == 0 || self.window.lacks_request()) {
+            self.send(&[], self.next_limits()).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, asked: &[Asked], limits: Limits) -> io::Result<()> {
+        let request = messages::request(&self.session, limits, asked);
+        self.session.epoch = next_epoch(self.session.epoch);
+        self.window.on_request(Instant::now());
+        timeout(self.answer_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
+    }
+
+    /// The next answer's rows. Cancel-safe.
+    async fn answer(&mut self) -> io::Result<Vec<Row>> {
+        Ok(self.receive().await?.1)
+    }
+
+    async fn receive(&mut self) -> io::Result<(i32, Vec<Row>)> {
+        let received = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, self.answer_timeout).await;
+        let frame = received?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        messages::answer(&frame)
+    }
+}

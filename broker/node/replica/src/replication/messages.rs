@@ -1,0 +1,278 @@
+//! Fetch (key 1, version 18) as followers send it and leaders answer it.
+//!
+//! Between our brokers an answer says a little more than Kafka's: every row names the position that it was read for, and where a gap
+//! before its records ends. A row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high
+//! watermark). A request says which partitions have readers at the follower, and proves that it comes from that broker. Both say
+//! how far replicas have compacted. A row with only offsets says that the follower need not name its partition again. A row of a stream
+//! names the position of the next one.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use milena_partition_core::{FetchAnswer, FetchPosition, FollowerFetch};
+use milena_protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, Replica, Stream};
+use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, GAP_END, KEEPS_WAITING, NEXT_ROW, NextRow, READ_FOR};
+use milena_protocol::wire::{Encoding, Reader, WireError};
+use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::leader_epochs::EpochEndOffset;
+use milena_storage::planted::{self, Bug};
+use uuid::Uuid;
+
+use crate::brokers;
+use crate::replica::followed::Key;
+
+/// Room for a request without its partitions, and for each partition with its topic.
+const REQUEST_BYTES: usize = 96;
+const PARTITION_BYTES: usize = 80;
+
+/// Limits of a fetch, from the configuration.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    /// `replica.fetch.wait.max.ms`
+    pub(super) wait_ms: i32,
+    /// How long a leader without any news may wait; 0 for `wait_ms`.
+    pub(super) idle_wait_ms: i32,
+    /// `replica.fetch.response.max.bytes`
+    pub(super) response_bytes: i32,
+    /// `replica.fetch.max.bytes`
+    pub(super) partition_bytes: i32,
+}
+
+/// Who asks, and which request of its session this is.
+#[derive(Debug)]
+pub(super) struct Session {
+    replica: Replica,
+    /// The same in all requests.
+    header: BytesMut,
+    pub(super) id: i32,
+    pub(super) epoch: i32,
+}
+
+impl Session {
+    pub(super) fn new(replica: Replica, id: i32, epoch: i32) -> io::Result<Self> {
+        let header = brokers::request(replica.id, ApiKey::Fetch as i16, FetchRequest::FOLLOWERS_VERSION, &[])?;
+        Ok(Self { replica, header, id, epoch })
+    }
+}
+
+/// What a follower says of one partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Asked {
+    pub(super) key: Key,
+    pub(super) fetch: FollowerFetch,
+    /// As the follower knows it.
+    pub(super) high_watermark: Offset,
+    /// Whether consumers read from the follower.
+    pub(super) has_readers: bool,
+    pub(super) stream: Stream,
+}
+
+/// The frame of a fetch. It is shortest if the partitions of a topic stand side by side.
+pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec<u8> {
+    let partition = |&Asked { key, fetch, high_watermark, has_readers, stream }: &Asked| FetchPartition {
+        index: key.1,
+        current_leader_epoch: fetch.leader_epoch,
+        fetch_offset: fetch.fetch_offset,
+        last_fetched_epoch: fetch.last_fetched_epoch,
+        log_start_offset: fetch.log_start_offset,
+        max_bytes: limits.partition_bytes,
+        high_watermark,
+        cleaned: fetch.cleaned,
+        has_readers,
+        stream,
+    };
+    let topic = |of_topic: &[Asked]| FetchTopic {
+        name: Arc::default(),
+        id: Uuid::from_u128(of_topic[0].key.0),
+        partitions: of_topic.iter().map(partition).collect(),
+    };
+    let request = FetchRequest {
+        replica: Replica { idle_wait_ms: limits.idle_wait_ms, ..session.replica },
+        max_wait_ms: limits.wait_ms,
+        min_bytes: 1,
+        max_bytes: limits.response_bytes,
+        isolation_level: 0,
+        session_id: session.id,
+        session_epoch: session.epoch,
+        topics: asked.chunk_by(|one, next| one.key.0 == next.key.0).map(topic).collect(),
+        forgotten: Vec::new(),
+        rack_id: Arc::default(),
+    };
+
+    let mut frame = Vec::with_capacity(REQUEST_BYTES + asked.len() * PARTITION_BYTES);
+    frame.extend_from_slice(&session.header);
+    request.encode(&mut frame);
+    frame
+}
+
+/// What a leader says of one partition.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Row {
+    pub(super) key: Key,
+    /// The leader epoch in which it was asked for.
+    pub(super) leader_epoch: LeaderEpoch,
+    /// The position that it was read for. A leader of an earlier release does not say it.
+    pub(super) read_for: Option<FetchPosition>,
+    /// Whether the leader still holds the question.
+    pub(super) keeps_waiting: bool,
+    /// The row that the leader sends next without being asked.
+    pub(super) next: Option<NextRow>,
+    pub(super) answer: Answer,
+}
+
+impl Row {
+    pub(super) fn record_bytes(&self) -> usize {
+        if let Answer::Records { records, .. } = &self.answer { records.len() } else { 0 }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Answer {
+    Records {
+        records: Bytes,
+        high_watermark: Offset,
+        log_start_offset: Offset,
+        gap_end: Offset,
+        cleaned_everywhere: Offset,
+    },
+    Other(FetchAnswer),
+    Refused(ResponseError),
+}
+
+/// The session's id and the rows of an answer.
+///
+/// # Errors
+/// The frame is no answer, or the leader has forgotten the session.
+pub(super) fn answer(frame: &Bytes) -> io::Result<(i32, Vec<Row>)> {
+    let mut rows = Vec::new();
+    let mut read = || {
+        let body = &mut Reader::new(frame, Encoding::Flexible);
+        let (_correlation_id, (), _throttle_time_ms) = (body.int32()?, body.skip_tagged_fields()?, body.int32()?);
+        let (error_code, session_id) = (body.int16()?, body.int32()?);
+        body.array(1, |body| {
+            let topic = body.uuid()?.as_u128();
+            body.array(1, |body| row(frame, body, topic).map(|row| rows.push(row)))?;
+            body.skip_tagged_fields()
+        })?;
+        Ok::<_, WireError>((error_code, session_id))
+    };
+    let (error_code, session_id) = read().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    match ResponseError::try_from_code(error_code) {
+        Some(error) => Err(io::Error::other(error.to_string())),
+        None => Ok((session_id, rows)),
+    }
+}
+
+/// Reads one partition of `frame`. Its records are not copied.
+fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireError> {
+    let (index, error_code, high_watermark) = (body.int32()?, body.int16()?, body.int64()?);
+    let (_last_stable_offset, log_start_offset) = (body.int64()?, body.int64()?);
+    let _aborted = body.nullable_array(1, |body| body.take(16).and_then(|_| body.skip_tagged_fields()))?;
+    let (_preferred_replica, record_bytes) = (body.int32()?, body.unsigned_varint()?.saturating_sub(1));
+    let records = frame.slice_ref(body.take(record_bytes as usize)?);
+
+    let (mut diverging, mut leader_epoch, mut cleaned_everywhere, mut keeps_waiting) = (None, -1, 0, false);
+    let (mut position, mut gap_end, mut next) = (None, 0, None);
+    body.tagged_fields(|tag, field| {
+        match tag {
+            0 => diverging = Some(EpochEndOffset { leader_epoch: field.int32()?, end_offset: field.int64()? }),
+            1 => (_, leader_epoch) = (field.int32()?, field.int32()?),
+            CLEANED_EVERYWHERE => cleaned_everywhere = field.int64()?,
+            KEEPS_WAITING => keeps_waiting = true,
+            READ_FOR if !planted::is(Bug::RowAnswersNewestFetch) => position = Some((field.int32()?, field.int64()?)),
+            GAP_END => gap_end = field.int64()?,
+            NEXT_ROW => {
+                let (stream, last_fetched_epoch, fetch_offset) = (field.int32()?, field.int32()?, field.int64()?);
+                next = Some(NextRow { stream, last_fetched_epoch, fetch_offset });
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+
+    let read_for = position.map(|(last_fetched_epoch, fetch_offset)| FetchPosition {
+        leader_epoch,
+        fetch_offset,
+        last_fetched_epoch,
+    });
+    // A leader of an earlier release does not name its gaps either.
+    let gap_end = if read_for.is_some() { gap_end } else { Offset::MAX };
+    let answer = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
+        (Some(ResponseError::OffsetOutOfRange), _) => {
+            Answer::Other(FetchAnswer::OutOfRange { log_start_offset, log_end_offset: high_watermark })
+        }
+        (Some(error), _) => Answer::Refused(error),
+        (None, Some(end)) => Answer::Other(FetchAnswer::Diverging(end)),
+        (None, None) => Answer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere },
+    };
+    Ok(Row { key: (topic, index), leader_epoch, read_for, keeps_waiting, next, answer })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::Chunk;
+    use milena_protocol::fetch_response::{
+        EpochEndOffset as Diverging, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
+    };
+
+    use super::*;
+
+    /// What a follower receives of an answer with this row.
+    fn frame(row: PartitionResponse) -> Bytes {
+        let topic = TopicResponse { topic: Arc::default(), topic_id: Uuid::from_u128(7), partitions: vec![row] };
+        let response = FetchResponse { session_id: 5, responses: vec![topic], ..FetchResponse::default() };
+        let chunks = response.encode_frame(FetchRequest::FOLLOWERS_VERSION, 0).into_iter();
+        chunks.flat_map(|chunk| if let Chunk::Bytes(bytes) = chunk { bytes } else { unreachable!() }).skip(4).collect()
+    }
+
+    fn row(error_code: i16) -> PartitionResponse {
+        PartitionResponse { high_watermark: 9, log_start_offset: 4, ..PartitionResponse::new(3, error_code) }
+    }
+
+    #[test]
+    fn an_answer_is_read_whole_or_not_at_all() {
+        let records = Bytes::from_static(b"batches");
+        let next = Some(NextRow { stream: 3, last_fetched_epoch: 2, fetch_offset: 12 });
+        let frame = frame(PartitionResponse {
+            current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: 2 }),
+            cleaned_everywhere: 6,
+            keeps_waiting: true,
+            read_for: Some(Diverging { epoch: 1, end_offset: 5 }),
+            gap_end: 8,
+            next_row: next,
+            records: vec![Chunk::Bytes(records.clone())],
+            ..row(0)
+        });
+        let expected =
+            Answer::Records { records, high_watermark: 9, log_start_offset: 4, gap_end: 8, cleaned_everywhere: 6 };
+        let read_for = Some(FetchPosition { leader_epoch: 2, fetch_offset: 5, last_fetched_epoch: 1 });
+        let expected = Row { key: (7, 3), leader_epoch: 2, read_for, keeps_waiting: true, next, answer: expected };
+        assert_eq!(answer(&frame).unwrap(), (5, vec![expected]));
+        assert!((0..frame.len() - 1).all(|end| answer(&frame.slice(..end)).is_err()));
+    }
+
+    #[test]
+    fn a_row_is_told_by_its_error_and_its_diverging_epoch() {
+        let answer_of = |row| answer(&frame(row)).unwrap().1.remove(0).answer;
+        let records = |gap_end| Answer::Records {
+            records: Bytes::new(),
+            high_watermark: 9,
+            log_start_offset: 4,
+            gap_end,
+            cleaned_everywhere: 0,
+        };
+        let read_for = Some(Diverging { epoch: 1, end_offset: 5 });
+        assert_eq!(answer_of(PartitionResponse { read_for, ..row(0) }), records(0));
+        assert_eq!(answer_of(row(0)), records(Offset::MAX), "an earlier release may have any gap");
+        let diverging = PartitionResponse { diverging_epoch: Some(Diverging { epoch: 2, end_offset: 6 }), ..row(0) };
+        let end = EpochEndOffset { leader_epoch: 2, end_offset: 6 };
+        assert_eq!(answer_of(diverging), Answer::Other(FetchAnswer::Diverging(end)));
+        let bounds = FetchAnswer::OutOfRange { log_start_offset: 4, log_end_offset: 9 };
+        assert_eq!(answer_of(row(ResponseError::OffsetOutOfRange.code())), Answer::Other(bounds));
+        let fenced = ResponseError::FencedLeaderEpoch;
+        assert_eq!(answer_of(row(fenced.code())), Answer::Refused(fenced));
+    }
+}

@@ -1,0 +1,67 @@
+//! Replicas of this broker keep up with their leaders, and its own followers stay in sync or do not.
+//!
+//! ```text
+//!  partitions that follow ──> fetchers of each leader ──────> that broker's `handlers/fetch/follower.rs`
+//!  partitions that lead ────> in_sync ──> AlterPartition ──> the controller
+//! ```
+//!
+//! What is asked for and what an answer means is decided by the partition's core (`broker/logic/partition-core`); here is what waits
+//! for the network, and `messages` has its bytes.
+
+mod fetcher;
+mod in_sync;
+mod lanes;
+mod messages;
+mod questions;
+mod throttled;
+mod window;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_protocol::fetch_request::Lane;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::brokers::Brokers;
+use crate::node::ReplicaNode;
+use fetcher::Fetcher;
+use lanes::Machine;
+
+/// Runs until `stop` turns true. Owned by `Broker`.
+pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {
+    let mut duties = JoinSet::new();
+    duties.spawn(in_sync::send_changes(Arc::clone(&node)));
+    duties.spawn(in_sync::look_after_followers(Arc::clone(&node)));
+    let (host, mut settings, mut metadata) = (node.replicas.host(), node.live.changes(), node.replicas.changes());
+    let mut fetchers: BTreeMap<i32, Vec<AbortHandle>> = BTreeMap::new();
+    let machine = Machine::of_this_process();
+    loop {
+        let mut may_be_stuck = false;
+        tokio::select! {
+            biased;
+            _ = stop.wait_for(|stop| *stop) => break,
+            leader = host.following.next_leader() => {
+                fetchers.entry(leader).or_default();
+            }
+            // A fetcher may be stuck in a write. A new one asks for the partitions of all log dirs that do not hang.
+            () = host.hanging_changed.notified() => may_be_stuck = true,
+            Ok(()) = settings.changed() => {}
+            Ok(()) = metadata.changed() => {}
+        }
+
+        while duties.try_join_next().is_some() {}
+        for (&leader, tasks) in &mut fetchers {
+            let count = lanes::count(&node, machine, leader);
+            if tasks.len() == usize::from(count) && !may_be_stuck {
+                continue;
+            }
+            tasks.drain(..).for_each(|task| task.abort());
+            for (followed, index) in host.following.divide(leader, count).into_iter().zip(0..count) {
+                let (node, brokers, lane) = (Arc::clone(&node), Arc::clone(&brokers), Lane { index, count });
+                tasks.push(duties.spawn(Fetcher { node, brokers, leader, lane, followed }.run()));
+            }
+        }
+    }
+    duties.shutdown().await;
+}

@@ -1,0 +1,210 @@
+//! The fetches of one connection that the leader has not answered, and which of them a row answers.
+//!
+//! A follower repeats a fetch to report something new, so the leader may answer one position twice. The second row can arrive
+//! after the follower has asked for its next position, and must not count as that answer.
+//!
+//! A fetch that opens a stream stays open after each row that names a next one, and moves to that row's position.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Weak;
+
+use milena_partition_core::FetchPosition;
+use milena_protocol::fetch_request::Stream;
+use milena_protocol::fetch_response::NextRow;
+
+use super::messages::{Asked, Row};
+use crate::replica::followed::Key;
+use crate::replica::partition::Partition;
+
+/// The newest unanswered fetch of each partition.
+#[derive(Default)]
+pub(super) struct Questions {
+    open: BTreeMap<Key, Open>,
+    last_stream: i32,
+}
+
+struct Open {
+    asked: Asked,
+    /// It is weak, because it may be deleted before the answer arrives.
+    partition: Weak<Partition>,
+    /// The position of the row that the leader sends ahead.
+    ahead: Option<FetchPosition>,
+}
+
+impl Questions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Whether the same fetch is already in flight.
+    pub(super) fn has(&self, question: &Asked) -> bool {
+        self.open.get(&question.key).is_some_and(|Open { asked, ahead, .. }| {
+            let is_awaited = ahead.is_none_or(|ahead| ahead == question.fetch.position());
+            asked.fetch == question.fetch && asked.has_readers >= question.has_readers && is_awaited
+        })
+    }
+
+    /// Notes a fetch, and returns it as it is sent. It reports on the stream that continues the log. Without one it may open one.
+    pub(super) fn add(&mut self, question: Asked, partition: Weak<Partition>, may_open: bool) -> Asked {
+        let position = question.fetch.position();
+        let open = self.open.get(&question.key).filter(|open| open.ahead == Some(position));
+        let running = open.filter(|open| open.asked.has_readers >= question.has_readers);
+        let stream = match running.and_then(|open| open.asked.stream.id()) {
+            Some(id) => Stream::Reports(id),
+            None if may_open => {
+                self.last_stream = self.last_stream.wrapping_add(1);
+                Stream::Opens(self.last_stream)
+            }
+            None => Stream::None,
+        };
+        let (asked, ahead) = (Asked { stream, ..question }, matches!(stream, Stream::Reports(_)).then_some(position));
+        self.open.insert(question.key, Open { asked, partition, ahead });
+        asked
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) {
+        self.open.remove(key);
+    }
+
+    /// Whether the leader sends ahead for this partition.
+    pub(super) fn has_stream(&self, key: &Key) -> bool {
+        self.open.get(key).is_some_and(|open| open.ahead.is_some())
+    }
+
+    /// The partition of a row, and the position that the row was read for. `None` if it answers an earlier fetch: the answer to the
+    /// newest one is still to come.
+    ///
+    /// A leader of an earlier release names only the leader epoch, so its row counts for the newest fetch. That is safe while the
+    /// log only grows: an earlier row then overlaps the log, or continues it. After a cut, the fetcher must leave the connection.
+    pub(super) fn answered(&mut self, row: &Row) -> Option<(Weak<Partition>, FetchPosition)> {
+        let Entry::Occupied(mut entry) = self.open.entry(row.key) else { return None };
+        let open = entry.get_mut();
+        let awaited = open.ahead.unwrap_or(open.asked.fetch.position());
+        let read_for = row.read_for.unwrap_or(FetchPosition { leader_epoch: row.leader_epoch, ..awaited });
+        // The leader has replaced an earlier stream, so the row that this one names may never come.
+        if read_for != awaited || row.next.is_some_and(|next| Some(next.stream) != open.asked.stream.id()) {
+            return None;
+        }
+        if let Some(NextRow { last_fetched_epoch, fetch_offset, .. }) = row.next {
+            open.ahead = Some(FetchPosition { fetch_offset, last_fetched_epoch, ..awaited });
+        }
+        let stays = row.keeps_waiting || row.next.is_some();
+        Some((if stays { Weak::clone(&open.partition) } else { entry.remove().partition }, read_for))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::ResponseError;
+    use milena_partition_core::FollowerFetch;
+
+    use super::super::messages::Answer;
+    use super::*;
+
+    const KEY: Key = (7, 3);
+    const NEWEST: FetchPosition = FetchPosition { leader_epoch: 2, fetch_offset: 30, last_fetched_epoch: 1 };
+
+    fn at(fetch_offset: i64) -> Asked {
+        let fetch = FollowerFetch {
+            replica_id: 1,
+            broker_epoch: 1,
+            leader_epoch: 2,
+            fetch_offset,
+            last_fetched_epoch: 1,
+            log_start_offset: 0,
+            cleaned: 0,
+        };
+        Asked { key: KEY, fetch, high_watermark: 0, has_readers: false, stream: Stream::None }
+    }
+
+    fn asked() -> Questions {
+        let mut questions = Questions::default();
+        questions.add(at(30), Weak::new(), false);
+        questions
+    }
+
+    fn row(read_for: FetchPosition) -> Row {
+        let answer = Answer::Refused(ResponseError::NotLeaderOrFollower);
+        Row {
+            key: KEY,
+            leader_epoch: read_for.leader_epoch,
+            read_for: Some(read_for),
+            keeps_waiting: false,
+            next: None,
+            answer,
+        }
+    }
+
+    fn answered(questions: &mut Questions, row: &Row) -> Option<FetchPosition> {
+        questions.answered(row).map(|(_, read_for)| read_for)
+    }
+
+    /// A row for a high offset counted as the answer for offset 0, and a new replica joined without the beginning of its log.
+    #[test]
+    fn a_row_for_another_position_leaves_the_newest_fetch_open() {
+        let mut questions = asked();
+        for earlier in [
+            FetchPosition { fetch_offset: 500, ..NEWEST },
+            FetchPosition { last_fetched_epoch: 0, ..NEWEST },
+            FetchPosition { leader_epoch: 1, ..NEWEST },
+        ] {
+            assert_eq!(answered(&mut questions, &row(earlier)), None);
+        }
+        assert_eq!(answered(&mut questions, &Row { keeps_waiting: true, ..row(NEWEST) }), Some(NEWEST));
+        assert_eq!(answered(&mut questions, &row(NEWEST)), Some(NEWEST));
+        assert_eq!(answered(&mut questions, &row(NEWEST)), None);
+    }
+
+    /// Whether the row of this stream from one offset to the next is taken.
+    fn takes(questions: &mut Questions, stream: i32, from: i64, fetch_offset: i64) -> bool {
+        let next = Some(NextRow { stream, last_fetched_epoch: 1, fetch_offset });
+        answered(questions, &Row { next, ..row(at(from).fetch.position()) }).is_some()
+    }
+
+    fn ask(questions: &mut Questions, question: Asked, may_open: bool) -> Stream {
+        questions.add(question, Weak::new(), may_open).stream
+    }
+
+    #[test]
+    fn a_stream_goes_on_from_row_to_row_until_one_names_no_next() {
+        let questions = &mut Questions::default();
+        assert_eq!(ask(questions, at(30), false), Stream::None);
+        assert_eq!(ask(questions, at(30), true), Stream::Opens(1));
+        assert!(takes(questions, 1, 30, 40) && !takes(questions, 1, 30, 40) && takes(questions, 1, 40, 50));
+        assert_eq!(ask(questions, at(50), false), Stream::Reports(1));
+        assert!(questions.has(&at(50)));
+        assert!(answered(questions, &row(at(50).fetch.position())).is_some() && questions.is_empty());
+    }
+
+    #[test]
+    fn a_log_that_does_not_end_where_the_stream_goes_on_is_asked_for_again() {
+        let questions = &mut Questions::default();
+        ask(questions, at(30), true);
+        assert!(takes(questions, 1, 30, 40) && !questions.has(&at(30)));
+        assert_eq!(ask(questions, at(30), true), Stream::Opens(2));
+        assert!(!takes(questions, 1, 40, 50) && takes(questions, 2, 30, 45));
+    }
+
+    /// The leader has dropped the first stream, so the follower would wait for its next row for ever.
+    #[test]
+    fn a_row_of_a_replaced_stream_is_dropped_although_its_position_fits() {
+        let with_readers = Asked { has_readers: true, ..at(40) };
+        for (question, may_open, expected) in
+            [(with_readers, true, Stream::Opens(2)), (with_readers, false, Stream::None)]
+        {
+            let questions = &mut Questions::default();
+            ask(questions, at(30), true);
+            assert!(takes(questions, 1, 30, 40));
+            assert_eq!(ask(questions, question, may_open), expected);
+            assert!(!takes(questions, 1, 40, 50));
+        }
+    }
+
+    #[test]
+    fn a_row_of_an_earlier_release_counts_for_the_newest_fetch_of_its_epoch() {
+        let mut questions = asked();
+        assert_eq!(answered(&mut questions, &Row { read_for: None, leader_epoch: 1, ..row(NEWEST) }), None);
+        assert_eq!(answered(&mut questions, &Row { read_for: None, ..row(NEWEST) }), Some(NEWEST));
+    }
+}

@@ -1,0 +1,221 @@
+//! Compares one range of a partition on several replicas.
+//!
+//! A difference counts only after it has shown in several rounds. Each round has a new secret and the bounds of its moment, and
+//! looks only where the round before has differed, so the ranges become exact.
+
+use std::fmt::Write as _;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use milena_protocol::Offset;
+use milena_storage::LogReader;
+use milena_storage::scrub::{Damage, Digest, Method, Question};
+use tokio::time::sleep;
+
+use super::api::{Answer, Ask, Job, Status, Urgency};
+use super::scrubber::Scrubber;
+use crate::store_access::Place;
+
+/// How many rounds may narrow a difference down. Each makes a single range 256 times smaller.
+const ROUNDS_MAX: usize = 4;
+/// The pauses before an incomplete round is repeated. A follower learns the high watermark with its next fetch.
+const PAUSES_MS: [u64; 6] = [20, 100, 300, 1_000, 2_000, 4_000];
+/// The most ranges in a sentence.
+const RANGES_MAX: usize = 10;
+
+/// One side of a comparison.
+pub(super) enum Party {
+    /// The replica on this broker or another one.
+    Replica(i32),
+    /// A log that has left this broker.
+    Old(Arc<LogReader>, Status),
+}
+
+/// What to compare. Each other party is compared with the first one.
+pub(super) struct Comparison<'a> {
+    pub(super) place: Place,
+    pub(super) parties: &'a [Party],
+    /// Every party must have committed the records up to its end. Those below the highest log start do not count.
+    pub(super) offsets: Range<Offset>,
+    /// Whether the topic is being compacted. Otherwise live keys are compared only where batches differ.
+    pub(super) is_compacted: bool,
+    /// For an old log and a replica: a key does not count if the replica has a later record of it.
+    pub(super) skips_replaced: bool,
+    pub(super) urgency: Urgency,
+}
+
+pub(super) enum Outcome {
+    Equal,
+    /// For each party.
+    Damaged(Vec<Vec<Damage>>),
+    Different(Difference),
+}
+
+pub(super) struct Difference {
+    /// For each party, where it differs from the first one.
+    pub(super) ranges: Vec<Vec<Range<Offset>>>,
+    /// For each party, offsets in these ranges for which it has no batch. Empty for a log that was ever compacted.
+    pub(super) gaps: Vec<Vec<Offset>>,
+    pub(super) is_of_keys: bool,
+}
+
+/// What the next round asks.
+struct Round {
+    offsets: Range<Offset>,
+    is_of_keys: bool,
+    /// How many earlier rounds of this method have differed.
+    differences: usize,
+}
+
+impl Scrubber {
+    /// The error says why the range was not seen. Cancel-safe.
+    pub(super) async fn compare(self: &Arc<Self>, comparison: &Comparison<'_>) -> Result<Outcome, String> {
+        let Comparison { offsets, is_compacted, parties, .. } = comparison;
+        // A single replica is only checked.
+        let mut round =
+            Round { offsets: offsets.clone(), is_of_keys: *is_compacted && parties.len() > 1, differences: 0 };
+        let mut pauses = PAUSES_MS.into_iter();
+        loop {
+            let (question, statuses, digests) = match self.ask_all(comparison, &round).await {
+                Ok(answers) => answers,
+                Err(reason) => {
+                    sleep(Duration::from_millis(pauses.next().ok_or(reason)?)).await;
+                    continue;
+                }
+            };
+            if digests.iter().any(|digest| !digest.damage.is_empty()) {
+                return Ok(Outcome::Damaged(digests.into_iter().map(|digest| digest.damage).collect()));
+            }
+            let ranges: Vec<_> = digests.iter().map(|digest| question.differences(&digests[0], digest)).collect();
+            let all = || ranges.iter().flatten();
+            let Some((start, end)) = all().map(|it| it.start).min().zip(all().map(|it| it.end).max()) else {
+                return Ok(Outcome::Equal);
+            };
+
+            let was_compacted = statuses.iter().any(|it| it.is_compacted) || digests.iter().any(|it| it.is_thinned);
+            if was_compacted && !round.is_of_keys {
+                round = Round { is_of_keys: true, differences: 0, ..round };
+                continue;
+            }
+            let is_narrower = end - start < (round.offsets.end - round.offsets.start) / 2;
+            round = Round { offsets: start..end, differences: round.differences + 1, ..round };
+            if round.differences == ROUNDS_MAX || (round.differences > 1 && !is_narrower) {
+                let gaps = digests.into_iter().map(|digest| if round.is_of_keys { Vec::new() } else { digest.gaps });
+                return Ok(Outcome::Different(Difference {
+                    ranges,
+                    gaps: gaps.collect(),
+                    is_of_keys: round.is_of_keys,
+                }));
+            }
+        }
+    }
+
+    async fn ask_all(
+        self: &Arc<Self>,
+        comparison: &Comparison<'_>,
+        round: &Round,
+    ) -> Result<(Question, Vec<Status>, Vec<Digest>), String> {
+        let Comparison { place, parties, urgency, .. } = *comparison;
+        let statuses = try_join_all(parties.iter().map(|party| self.status_of(party, place))).await?;
+        let question = question(comparison, round, &statuses, [rand::random(), rand::random()])?;
+        let digests = match (parties, &statuses[..]) {
+            ([Party::Old(old, _), new], [_, status]) if comparison.skips_replaced && round.is_of_keys => {
+                self.digests_without_replaced(place, old, (new, status), &question).await?
+            }
+            _ => try_join_all(parties.iter().map(|it| self.digest_of(it, place, question.clone(), urgency))).await?,
+        };
+        Ok((question, statuses, digests))
+    }
+
+    /// The replica may have compacted with records that the old log has never had. So it lists their keys, and neither counts these.
+    async fn digests_without_replaced(
+        self: &Arc<Self>,
+        place: Place,
+        old: &Arc<LogReader>,
+        (new, status): (&Party, &Status),
+        question: &Question,
+    ) -> Result<Vec<Digest>, String> {
+        let mut up_to_now = question.clone();
+        let Method::LiveKeys { end, .. } = &mut up_to_now.method else {
+            return Err("no keys are asked for".to_owned());
+        };
+        let later = std::mem::replace(end, status.last_stable_offset).max(status.log_start_offset)..*end;
+
+        let listing = Question { offsets: later, method: Method::Keys, ..*question };
+        let listed = self.digest_of(new, place, listing, Urgency::Now).await?;
+        if !listed.damage.is_empty() {
+            return Ok(vec![Digest::default(), listed]);
+        }
+        let of_new = self.digest_of(new, place, up_to_now, Urgency::Now).await?;
+        let of_old = self.reading.digest_without(Arc::clone(old), question.clone(), listed.keys, Urgency::Now).await;
+        Ok(vec![of_old.map_err(|error| format!("the old log cannot be read: {error}"))?, of_new])
+    }
+
+    pub(super) async fn status_of(self: &Arc<Self>, party: &Party, place: Place) -> Result<Status, String> {
+        match party {
+            Party::Old(_, status) => Ok(*status),
+            Party::Replica(broker) => match self.ask(*broker, place, Ask::Status).await? {
+                Answer::Status(status) => Ok(status),
+                _ => Err(format!("broker {broker} sends no status")),
+            },
+        }
+    }
+
+    async fn digest_of(
+        self: &Arc<Self>,
+        party: &Party,
+        place: Place,
+        question: Question,
+        urgency: Urgency,
+    ) -> Result<Digest, String> {
+        match party {
+            Party::Old(reader, _) => {
+                let digest = self.reading.digest(Arc::clone(reader), question, urgency).await;
+                digest.map_err(|error| format!("the old log cannot be read: {error}"))
+            }
+            Party::Replica(broker) => match self.run_job(*broker, place, Job::Digest(question, urgency)).await? {
+                Answer::Digest(digest) => Ok(digest),
+                _ => Err(format!("broker {broker} sends no digest")),
+            },
+        }
+    }
+}
+
+fn question(
+    comparison: &Comparison<'_>,
+    round: &Round,
+    statuses: &[Status],
+    secret: [u64; 2],
+) -> Result<Question, String> {
+    let start = statuses.iter().map(|status| status.log_start_offset).fold(round.offsets.start, Offset::max);
+    let is_behind = |(party, status): (&Party, &Status)| match party {
+        Party::Replica(broker) if status.high_watermark < round.offsets.end => Some((*broker, status.high_watermark)),
+        _ => None,
+    };
+    if let Some((broker, end)) = comparison.parties.iter().zip(statuses).find_map(is_behind) {
+        return Err(format!("broker {broker} has committed only the offsets below {end}"));
+    }
+    if !round.is_of_keys {
+        return Ok(Question { offsets: start..round.offsets.end, method: Method::Batches, secret });
+    }
+
+    let end = statuses.iter().map(|status| status.last_stable_offset).min().unwrap_or(0);
+    let cleaned = statuses.iter().filter_map(|status| status.first_dirty_offset).max().unwrap_or(0);
+    let keyless_from = if comparison.is_compacted { Offset::MAX } else { cleaned };
+    let method = Method::LiveKeys { end, keyless_from, is_thorough: round.differences > 0 };
+    Ok(Question { offsets: start..round.offsets.end.min(end), method, secret })
+}
+
+/// Formats ranges for a message, such as `3 to 7, 9`. The last offset is inclusive.
+pub(super) fn describe(ranges: &[Range<Offset>]) -> String {
+    let one = |it: &Range<Offset>| {
+        if it.end - it.start > 1 { format!("{} to {}", it.start, it.end - 1) } else { it.start.to_string() }
+    };
+    let mut text = ranges.iter().take(RANGES_MAX).map(one).collect::<Vec<_>>().join(", ");
+    if let Some(last) = ranges.last().filter(|_| ranges.len() > RANGES_MAX) {
+        _ = write!(text, " and more up to {}", last.end - 1);
+    }
+    text
+}

@@ -1,0 +1,119 @@
+//! What the parts of scrubbing share, and what it reports.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_metrics::Rates;
+use milena_metrics::verification::{ScrubbedPartition, Scrubbing, Trouble, Verification};
+use milena_protocol::Offset;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::api::{self, Ask, Record, Reply, Request};
+use super::jobs::Jobs;
+use super::reading::Reading;
+use crate::brokers::{Brokers, REPLICA_CHECK};
+use crate::node::ReplicaNode;
+use crate::replica::damage::Damage;
+use crate::store_access::Place;
+
+pub(super) const TARGET: &str = "kafka.log.LogScrubber";
+
+/// Compares and heals the replicas of one broker.
+pub struct Scrubber {
+    pub(crate) node: Arc<ReplicaNode>,
+    brokers: Arc<Brokers>,
+    pub(super) reading: Arc<Reading>,
+    /// What other brokers have asked for.
+    pub(super) jobs: Jobs<Reply>,
+    /// What clients have asked for.
+    pub(super) verifications: Jobs<Verification>,
+    pub(super) records: Mutex<BTreeMap<Place, Record>>,
+    /// The hash of the note as it was last read or written.
+    pub(super) noted: Mutex<u64>,
+    /// Held while a replica heals. A broker heals one at a time.
+    pub(super) healing: tokio::sync::Mutex<()>,
+    /// The replica that heals.
+    pub(super) healed: Mutex<Option<Place>>,
+    /// Where the lost oldest records of a log end that no replica has given back. A broker that has left may still have them.
+    pub(super) given_up: Mutex<BTreeMap<Place, Offset>>,
+    pub(super) stopping: watch::Sender<bool>,
+}
+
+impl Scrubber {
+    /// It answers requests from now on. [`run`](super::run) does the rest.
+    pub fn new(node: &Arc<ReplicaNode>, brokers: &Brokers) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(node),
+            brokers: brokers.with_own_connections(),
+            reading: Reading::new(node),
+            jobs: Jobs::new(),
+            verifications: Jobs::new(),
+            records: Mutex::default(),
+            noted: Mutex::default(),
+            healing: tokio::sync::Mutex::default(),
+            healed: Mutex::default(),
+            given_up: Mutex::default(),
+            stopping: watch::Sender::new(false),
+        })
+    }
+
+    pub(super) fn damage(&self) -> &Damage {
+        &self.node.replicas.host().damage
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.node.image().features.checks_replicas()
+    }
+
+    /// Asks another broker. It ends when this one stops. Cancel-safe.
+    pub(super) async fn ask_other(&self, broker: i32, (topic_id, partition): Place, ask: Ask) -> Reply {
+        let body = serde_json::to_vec(&Request { topic: topic_id.as_u64_pair(), partition, ask });
+        let (body, mut stopping) = (body.map_err(|error| error.to_string())?, self.stopping.subscribe());
+        tokio::select! {
+            biased;
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => Err(format!("broker {} stops", self.node.id)),
+            answer = Box::pin(self.brokers.ask(broker, REPLICA_CHECK, 0, &body)) => {
+                api::decode(answer.map_err(|_| "it does not answer")?)
+            }
+        }
+    }
+
+    /// The bytes that it has read, and the number of repairs.
+    pub fn counts(&self) -> (Rates, Rates) {
+        (self.reading.bytes.rates(), self.damage().repair_count.rates())
+    }
+
+    /// The comparisons of the partitions that this broker leads, and the damage and the repairs of all its replicas.
+    pub fn describe(&self) -> Scrubbing {
+        let image = self.node.image();
+        let named = |(topic_id, index): Place| Some((image.topics.by_id(topic_id)?.name.to_string(), index));
+        let is_led = |(topic_id, index): Place| {
+            image.topics.partition_by_id(topic_id, index).is_some_and(|it| it.leader == self.node.id)
+        };
+        let scrubbed = |(place, record): (&Place, &Record)| {
+            let (topic, partition) = named(*place).filter(|_| record.ended.is_some() && is_led(*place))?;
+            let (verified_ms, verdict, finding) = (record.verified, record.verdict, record.finding.clone());
+            Some(ScrubbedPartition { topic, partition, verified_ms, verdict, finding })
+        };
+        let partitions = self.records.lock().iter().filter_map(scrubbed).collect();
+        let damaged = self.damage().all().into_iter().filter_map(|(place, damaged)| {
+            image.topics.partition_by_id(place.0, place.1).filter(|it| it.replicas.contains(&self.node.id))?;
+            let ((topic, partition), reason) = (named(place)?, damaged.reason()?);
+            let obstacle = damaged.obstacle.as_ref().map(|obstacle| format!("; it cannot heal, because {obstacle}"));
+            Some(Trouble { topic, partition, reason: format!("{reason}{}", obstacle.unwrap_or_default()) })
+        });
+        Scrubbing {
+            partitions,
+            damaged: damaged.collect(),
+            kept: self
+                .node
+                .replicas
+                .directories()
+                .iter()
+                .flat_map(crate::replica::directories::Directory::kept)
+                .collect(),
+            repairs: self.damage().repairs.lock().iter().cloned().collect(),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! The duties of tiered storage: uploads, total retention and the removal of objects.
+//!
+//! Each tiered partition that this broker leads has a task, which ends with the leader epoch. A task holds the append lock only to
+//! move the local start, and may be aborted at any step: only a commit in the metadata makes anything true.
+//! `docs/tiering-inside.md` has the rules. A broker without a store runs none of this.
+
+mod buffers;
+mod deleted;
+mod gap;
+mod garbage;
+mod led;
+mod manifests;
+mod upload;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_metadata::decide::TierChange;
+use milena_metadata::record::{Tier, TierRecord};
+use milena_metrics::activity::{StoreState, TieredPartition, Tiering};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
+
+use crate::node::ReplicaNode;
+use crate::replica::partition::Partition;
+use crate::scrubbing::{LocalCopy, Scrubber};
+use crate::store_access::{Place, Remote};
+pub(crate) use led::commit_start;
+pub use led::raise_start;
+use led::{Duties, Led, Pauses};
+
+/// The shortest and the longest time between two looks at the partitions.
+const LOOK_MIN: Duration = Duration::from_millis(100);
+const LOOK_MAX: Duration = Duration::from_secs(1);
+/// How often the store is probed while it fails, and while it works.
+const PROBE_FAILING: Duration = Duration::from_secs(10);
+const PROBE_WORKING: Duration = Duration::from_mins(1);
+
+/// Runs until `stop` turns true. Owned by `Broker`. `is_replaced`: this start has replaced the broker's metadata.
+pub async fn run(scrubber: Arc<Scrubber>, remote: Arc<Remote>, is_replaced: bool, mut stop: watch::Receiver<bool>) {
+    let duties = Arc::new(Duties::new(scrubber, remote));
+    let work = async {
+        if is_replaced && !duties.node.image().tiers.is_empty() {
+            let nothing = TierRecord { topic_id: Uuid::nil(), partition_id: 0, tier: Tier::NONE };
+            led::submit(&duties.node, led::request(&duties.node, TierChange::Pause, -1, nothing)).await;
+        }
+        tokio::join!(biased; supervise(&duties), watch_store(&duties), deleted::remove(&duties));
+    };
+    tokio::select! {
+        biased;
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = Box::pin(work) => {}
+    }
+}
+
+/// What a task does for a partition.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    Lead(i32),
+    /// The partition is elected, and awaits the tier.
+    Restart,
+    /// A follower's retention waits for the store.
+    Show,
+}
+
+/// Keeps a task for each partition that needs one.
+async fn supervise(duties: &Arc<Duties>) {
+    let (node, mut tasks) = (&duties.node, JoinSet::new());
+    let mut running: BTreeMap<(Place, Task), AbortHandle> = BTreeMap::new();
+    let mut changes = node.replicas.changes();
+    loop {
+        let image = duties.image();
+        let is_tiered = |it: &Arc<Partition>| it.config().remote_storage_enable || it.tier_in(&image) != Tier::NONE;
+        let wanted = node.replicas.all().into_iter().filter(is_tiered).filter_map(|partition| {
+            let (state, led) = (&partition.tier_state, partition.leader_epoch().map(Task::Lead));
+            let task =
+                led.or(state.awaits_tier().then_some(Task::Restart)).or(state.wants_objects().then_some(Task::Show))?;
+            Some(((partition.place(), task), partition))
+        });
+        let wanted: BTreeMap<_, _> = wanted.collect();
+
+        running
+            .extract_if(.., |key, task| !wanted.contains_key(key) || task.is_finished())
+            .for_each(|(_, task)| task.abort());
+        while tasks.try_join_next().is_some() {}
+        for (key, partition) in wanted {
+            running.entry(key).or_insert_with(|| match key.1 {
+                Task::Lead(leader_epoch) => {
+                    tasks.spawn(lead(Led { duties: Arc::clone(duties), partition, leader_epoch }))
+                }
+                Task::Restart => tasks.spawn(restart(Arc::clone(duties), partition)),
+                Task::Show => tasks.spawn(show_to_retention(Arc::clone(duties), partition)),
+            });
+        }
+        // A cache outside of the log dirs may share the disk of any.
+        let directories = || node.replicas.directories().iter();
+        let home = directories().find(|directory| directory.holds(duties.remote.cache_dir()));
+        if home.map_or_else(|| directories().any(|it| it.health.is_full()), |home| home.health.is_full()) {
+            duties.remote.make_room();
+        }
+
+        sleep(LOOK_MIN).await;
+        _ = timeout(LOOK_MAX, changes.changed()).await;
+    }
+}
+
+/// Retention does not wait for uploads, so it also works while the store hangs.
+async fn lead(led: Led) {
+    // After a restore, an earlier leadership may have had another tier.
+    led.partition.tier_state.set_shown_end(0);
+    let show = show_to_retention(Arc::clone(&led.duties), Arc::clone(&led.partition));
+    tokio::join!(biased; Box::pin(manifests::keep(&led)), Box::pin(led.keep_retention()), Box::pin(show));
+}
+
+/// Shows local retention the objects of the segments that it is about to remove. Runs for ever.
+async fn show_to_retention(duties: Arc<Duties>, partition: Arc<Partition>) {
+    let mut pauses = Pauses::new(&duties);
+    loop {
+        let wanted_end = partition.tier_state.wanted_end().await;
+        let shown = {
+            let _turn = duties.enter_as_remover().await;
+            let copy = LocalCopy::of(&partition);
+            Box::pin(copy.show(&duties.node, &partition.tier_in(&duties.image()), wanted_end)).await
+        };
+        if let Err(error) = shown {
+            pauses.after_failure(&partition, "remove its local copies", &error).await;
+            continue;
+        }
+        pauses.on_success();
+        partition.tier_state.set_shown_end(wanted_end);
+        let (node, partition) = (Arc::clone(&duties.node), Arc::clone(&partition));
+        // Only a panic makes it fail.
+        _ = crate::env::spawn_blocking(move || crate::maintenance::retain(&node, &partition, node.now())).await;
+    }
+}
+
+async fn restart(duties: Arc<Duties>, partition: Arc<Partition>) {
+    let (node, mut pauses) = (&duties.node, Pauses::new(&duties));
+    let mut rebuilds = manifests::Rebuilds::default();
+    while partition.tier_state.awaits_tier() {
+        let (topic_id, index) = partition.place();
+        let leader_epoch = duties.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);
+        let led = Led { duties: Arc::clone(&duties), partition: Arc::clone(&partition), leader_epoch };
+        let restart = async {
+            manifests::find_newest(&led, &mut rebuilds).await?;
+            partition.restart_to_lead(node.now(), || node.replicas.write_bounds(&partition)).await
+        };
+        let Err(error) = Box::pin(restart).await else { return };
+        pauses.after_failure(&partition, "restart from remote storage", &error).await;
+    }
+}
+
+/// Probes the store, so that a wrong configuration shows before the first upload.
+async fn watch_store(duties: &Duties) {
+    let (remote, mut probe_at) = (&duties.remote, Instant::now());
+    loop {
+        if remote.health().state != StoreState::Ok || Instant::now() >= probe_at {
+            probe_at = Instant::now() + PROBE_WORKING;
+            let image = duties.image();
+            if let Err(error) =
+                if image.tiers.has_manifests() { remote.check_marker(&image).await } else { remote.probe().await }
+            {
+                remote.warn(format_args!("the remote store does not work: {error}"));
+            }
+        }
+        remote.forget_idle();
+        duties.buffers.free_spare();
+        sleep(PROBE_FAILING).await;
+    }
+}
+
+/// The store and the tiered partitions that this broker leads; `None` without a store.
+pub fn describe(node: &ReplicaNode) -> Option<Tiering> {
+    let (config, health) = (node.remote.as_ref()?, node.replicas.host().remote.get()?.health());
+    let describe = |partition: &Arc<Partition>| {
+        let (tier, reader) = (partition.leader_epoch().and(partition.tier())?, partition.reader());
+        let is_copied = !partition.config().remote_log_copy_disable;
+        let (lag_segments, lag_bytes) = if is_copied { reader.closed_from(tier.end()) } else { (0, 0) };
+        Some(TieredPartition {
+            topic: partition.topic_partition.topic.to_string(),
+            partition: partition.topic_partition.partition,
+            log_start_offset: tier.start,
+            local_start_offset: reader.log_start_offset(),
+            tiered_end_offset: tier.end(),
+            local_bytes: reader.size_in_bytes(),
+            remote_bytes: tier.manifest.map_or(0, |manifest| manifest.bytes()),
+            remote_segments: tier.manifest.map_or(0, |manifest| manifest.segments),
+            lag_bytes,
+            lag_segments,
+        })
+    };
+    let mut partitions: Vec<_> = node.replicas.all().iter().filter_map(describe).collect();
+    partitions.sort_unstable_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+    Some(Tiering {
+        store: config.describe(),
+        state: health.state,
+        error: health.error,
+        since_ms: health.since,
+        is_removal_paused: node.image().is_removal_paused(),
+        partitions,
+    })
+}

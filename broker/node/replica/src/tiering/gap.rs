@@ -1,0 +1,83 @@
+//! A leader whose log starts after the end of the tier, because an operator has removed segments that were not uploaded.
+//!
+//! The tier is never given up for that. The offsets between come from another replica, or become an empty batch.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use milena_partition_core::FollowerLog;
+use milena_protocol::Offset;
+
+use super::led::{Led, milliseconds};
+
+/// With this key, the operator prefers going on to waiting for a replica.
+const CONSENT: &str = "unclean.leader.election.enable";
+
+/// What the leader does about the gap.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// A follower that is in sync has some of the offsets, and must lead.
+    GiveWay,
+    /// This broker may have some of them.
+    WaitFor(i32),
+    /// No replica has them, or the operator has given them up.
+    Skip,
+}
+
+/// Decides, and tells the operator. The leadership has lasted for `age`.
+pub(super) fn judge(led: &Led, gap: &Range<Offset>, age: Duration) -> Verdict {
+    let (name, image, remote) = (&led.partition.topic_partition, led.duties.image(), &led.duties.remote);
+    let consent = image.configs.topic(&name.topic).get(CONSENT);
+    // The key may be an old one, and the replica only a little late.
+    let has_waited = age >= milliseconds(led.duties.node.settings().replica_lag_time_max_ms);
+    let may_lose_records = has_waited && consent.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    let verdict = decide(gap, &led.partition.follower_logs(), may_lose_records);
+
+    let lacks =
+        format!("{name} has the offsets {} to {} neither in remote storage nor on this disk", gap.start, gap.end - 1);
+    match verdict {
+        Verdict::Skip => {}
+        Verdict::GiveWay => remote.warn(format_args!("{lacks}. A replica that has them will lead")),
+        Verdict::WaitFor(id) => {
+            let message = format!(
+                "{lacks}. Broker {id} may have them, and nothing is uploaded until it is in sync. If it runs and stays out of sync, see \
+                 \"A segment that was removed by hand\" in docs/tiering.md. To go on without these records, set {CONSENT}=true for the topic"
+            );
+            remote.warn(format_args!("{message}"));
+            remote.note_loss(message);
+        }
+    }
+    verdict
+}
+
+fn decide(gap: &Range<Offset>, followers: &[FollowerLog], may_lose_records: bool) -> Verdict {
+    let holders = || followers.iter().filter(|follower| follower.may_have(gap));
+    if holders().any(|follower| follower.is_in_sync && follower.offsets.is_some()) {
+        return Verdict::GiveWay;
+    }
+    let awaited = holders().find(|follower| follower.is_in_sync || !may_lose_records);
+    awaited.map_or(Verdict::Skip, |follower| Verdict::WaitFor(follower.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_is_skipped_only_if_no_replica_can_fill_it() {
+        let follower = |is_in_sync, offsets| [FollowerLog { id: 2, is_in_sync, offsets }];
+        assert_eq!(decide(&(30..40), &[], false), Verdict::Skip);
+        for (followers, without_consent, with_consent) in [
+            (follower(true, Some(35..50)), Verdict::GiveWay, Verdict::GiveWay),
+            (follower(true, None), Verdict::WaitFor(2), Verdict::WaitFor(2)),
+            (follower(true, Some(40..50)), Verdict::Skip, Verdict::Skip),
+            (follower(false, None), Verdict::WaitFor(2), Verdict::Skip),
+            (follower(false, Some(0..35)), Verdict::WaitFor(2), Verdict::Skip),
+            (follower(false, Some(0..30)), Verdict::Skip, Verdict::Skip),
+            (follower(false, Some(35..35)), Verdict::Skip, Verdict::Skip),
+        ] {
+            let verdicts = [false, true].map(|consent| decide(&(30..40), &followers, consent));
+            assert_eq!(verdicts, [without_consent, with_consent], "{followers:?}");
+        }
+    }
+}

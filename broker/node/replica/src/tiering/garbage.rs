@@ -1,0 +1,142 @@
+//! Removes the objects of a partition that its tier does not need.
+//!
+//! An object is garbage if the committed manifest does not reach it, and its version is not above the committed one: no commit
+//! can add it any more. This needs no clock, and it stays true, so even a deposed leader removes nothing that is needed.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use milena_storage::Reason;
+use milena_tier::Object;
+use tokio::time::Instant;
+
+use super::led::{Led, milliseconds};
+use crate::store_access::TierError;
+
+/// A request that timed out may write an object at any later time.
+const LISTING_INTERVAL: Duration = Duration::from_hours(24);
+/// Maximum orphans of one listing.
+const ORPHANS_MAX: usize = 50_000;
+
+pub(super) struct Garbage<'a> {
+    led: &'a Led,
+    /// Each object, and when its readers have had time to finish.
+    waiting: BTreeMap<Object, Instant>,
+    list_at: Instant,
+    /// After a failure, nothing is tried before this time.
+    retry_at: Instant,
+    /// A failed attempt has left objects of this version. They become garbage when it is committed.
+    leftover_version: Option<i64>,
+    /// The `first_version` of the tier that the last listing was for.
+    first_version: Option<i64>,
+}
+
+impl<'a> Garbage<'a> {
+    pub(super) fn new(led: &'a Led) -> Self {
+        Self {
+            led,
+            waiting: BTreeMap::new(),
+            list_at: Instant::now(),
+            retry_at: Instant::now(),
+            leftover_version: None,
+            first_version: None,
+        }
+    }
+
+    /// Adds the objects of an upload that failed before its manifest. Nothing can commit them, and they have no reader.
+    pub(super) fn add_unread(&mut self, objects: Vec<Object>) {
+        self.waiting.extend(objects.into_iter().map(|object| (object, Instant::now())));
+    }
+
+    /// Adds objects that a commit has dropped, or that lie below the committed log start.
+    pub(super) fn add(&mut self, objects: Vec<Object>) {
+        let due = Instant::now() + self.delay();
+        for object in objects {
+            self.waiting.entry(object).or_insert(due);
+        }
+    }
+
+    /// Lets the next [`Garbage::collect`] list the store.
+    pub(super) fn look_for_orphans(&mut self) {
+        self.list_at = Instant::now();
+    }
+
+    /// Looks for orphans if this is another tier than before: it does not reach the objects of the earlier one.
+    pub(super) fn on_tier(&mut self, first_version: i64) {
+        if self.first_version.replace(first_version) != Some(first_version) {
+            self.look_for_orphans();
+        }
+    }
+
+    /// Whether objects can only be removed after a commit of `version`.
+    pub(super) fn awaits_version(&self, version: i64) -> bool {
+        self.leftover_version == Some(version)
+    }
+
+    /// Removes what is due. A failure is only logged, so that it does not hold up uploads.
+    pub(super) async fn collect(&mut self) {
+        let (duties, now) = (&self.led.duties, Instant::now());
+        if duties.image().is_removal_paused() {
+            // A listing finds them again.
+            self.waiting.clear();
+            self.list_at = now;
+        } else if now >= self.retry_at
+            && let Err(error) = self.list_and_remove(now).await
+        {
+            self.retry_at = Instant::now() + duties.interval();
+            if error.is_lost() {
+                duties.remote.note_loss(format!("{} lacks its manifest: {error}", self.led.partition.topic_partition));
+            }
+            duties
+                .remote
+                .warn(format_args!("cannot remove old objects of {}: {error}", self.led.partition.topic_partition));
+        }
+    }
+
+    fn delay(&self) -> Duration {
+        milliseconds(self.led.partition.config().file_delete_delay_ms)
+    }
+
+    async fn list_and_remove(&mut self, now: Instant) -> Result<(), TierError> {
+        let (duties, place, version) = (&self.led.duties, self.led.partition.place(), self.led.tier().version);
+        let is_listing_due = now >= self.list_at || self.leftover_version.is_some_and(|leftover| leftover <= version);
+        if !is_listing_due && self.waiting.values().all(|due| *due > now) {
+            return Ok(());
+        }
+        let _remover = duties.enter_as_remover().await;
+        // What has expired goes also while the listing fails.
+        let listed = if is_listing_due { self.list().await } else { Ok(()) };
+
+        let (remote, now) = (&duties.remote, Instant::now());
+        let due = self.waiting.iter().filter(|(_, due)| **due <= now).take(ORPHANS_MAX);
+        let (objects, names): (Vec<Object>, Vec<String>) =
+            due.map(|(object, _)| (*object, remote.name(place, *object))).unzip();
+        if !duties.image().is_removal_paused() {
+            let forget = |removed: Range<usize>| objects[removed].iter().for_each(|it| _ = self.waiting.remove(it));
+            remote.delete(&names, Reason::Decided, forget).await?;
+        }
+        listed
+    }
+
+    /// Without a readable manifest nothing counts as an orphan. Names that no broker writes are left alone.
+    async fn list(&mut self) -> Result<(), TierError> {
+        let (duties, tier) = (&self.led.duties, self.led.tier());
+        let catalog = self.led.catalog(&tier).await?;
+        let is_unreached = move |name: &str, _| {
+            Object::parse(name).is_some_and(|it| it.id.version <= tier.version + 1 && !catalog.reaches(&it))
+        };
+        let names = duties
+            .remote
+            .list(duties.remote.prefix(self.led.partition.place()), Box::new(is_unreached), ORPHANS_MAX)
+            .await?;
+
+        let objects = names.iter().filter_map(|name| Object::parse(name));
+        let (orphans, leftovers): (Vec<_>, Vec<_>) = objects.partition(|object| object.id.version <= tier.version);
+        self.leftover_version = leftovers.first().map(|object| object.id.version);
+        self.add(orphans);
+        let pause = if names.len() < ORPHANS_MAX { LISTING_INTERVAL } else { self.delay() + duties.interval() };
+        self.list_at = Instant::now() + pause;
+        Ok(())
+    }
+}

@@ -1,0 +1,353 @@
+//! The leader's versions of a tier, one after the other: it uploads a segment or drops expired ones, and commits a manifest.
+
+use std::time::Duration;
+
+use milena_metadata::decide::{ChangeTier, TierChange};
+use milena_metadata::record::{Tier, TierRecord};
+use milena_object_store::Failure;
+use milena_protocol::Offset;
+use milena_storage::Reason;
+use milena_storage::planted::{self, Bug};
+use milena_tier::{
+    Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, is_upload_due, needs_restart,
+};
+use tokio::time::{Instant, sleep};
+
+use super::gap::{self, Verdict};
+use super::garbage::Garbage;
+use super::led::{Led, Pauses, request, submit};
+use super::upload::{upload, upload_gap};
+use crate::replica::partition::{PartitionError, Refusal};
+use crate::store_access::TierError;
+
+/// Maximum manifests of one listing.
+const MANIFESTS_MAX: usize = 100_000;
+/// The shortest pause between two looks at a gap.
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// A rebuild reads every index, so one that has failed is not repeated sooner.
+const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
+/// How often a manifest is read again before it is rebuilt. Damage on the way does not repeat itself.
+const READS_OF_A_LOST_MANIFEST: usize = 5;
+/// After so many steps without a commit, a leader with local copies of its tier looks whether the store still has the manifest.
+const STEPS_BETWEEN_CHECKS: u32 = 10;
+
+struct Manifests<'a> {
+    led: &'a Led,
+    /// The `first_version` of the tier for which the store was found not to be ahead of the metadata.
+    surveyed: Option<i64>,
+    garbage: Garbage<'a>,
+    began: Instant,
+    idle_steps: u32,
+}
+
+/// The last tier whose manifest could not be rebuilt, and when.
+#[derive(Default)]
+pub(super) struct Rebuilds(Option<(Tier, Instant)>);
+
+/// Runs for ever.
+pub(super) async fn keep(led: &Led) {
+    let (mut manifests, mut pauses, mut rebuilds) =
+        (Manifests::new(led), Pauses::new(&led.duties), Rebuilds::default());
+    loop {
+        match Box::pin(manifests.step(&mut rebuilds)).await {
+            Ok(has_committed) => {
+                pauses.on_success();
+                if !has_committed {
+                    sleep(manifests.pause()).await;
+                }
+            }
+            Err(error) => {
+                manifests.surveyed = None;
+                pauses.after_failure(&led.partition, "copy to remote storage", &error).await;
+            }
+        }
+    }
+}
+
+/// For an elected broker that awaits the tier: commits the newest manifest, if the metadata's is older or lost.
+pub(super) async fn find_newest(led: &Led, rebuilds: &mut Rebuilds) -> Result<(), PartitionError> {
+    let (tier, mut manifests) = (led.tier(), Manifests::new(led));
+    if needs_restart(&tier, tier.end()) && !manifests.survey(&tier, false).await? {
+        manifests.rebuild_if_lost(&tier, rebuilds).await?;
+    }
+    Ok(())
+}
+
+impl<'a> Manifests<'a> {
+    fn new(led: &'a Led) -> Self {
+        Self { led, surveyed: None, garbage: Garbage::new(led), began: Instant::now(), idle_steps: 0 }
+    }
+
+    /// A new leader with a gap waits for the first fetches of its followers.
+    fn pause(&self) -> Duration {
+        let interval = self.led.duties.interval();
+        if self.surveyed.is_none() { interval.min(self.began.elapsed().max(LOOK_AGAIN)) } else { interval }
+    }
+
+    /// Returns whether it has committed something.
+    async fn step(&mut self, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
+        let (led, partition) = (self.led, &self.led.partition);
+        // In this order, a local start behind the tier is no race with retention.
+        let (local_start, tier) = (partition.reader().log_start_offset(), led.tier());
+        let is_tiered = led.duties.image().is_tiered(&partition.topic_partition.topic);
+        let has_gap = is_tiered && local_start > tier.end();
+
+        if self.surveyed != Some(tier.first_version) || has_gap || led.duties.remote.has_lost(partition.place(), &tier)
+        {
+            if tier.is_on() && (self.survey(&tier, has_gap).await? || self.rebuild_if_lost(&tier, rebuilds).await?) {
+                return Ok(true);
+            }
+            if led.duties.remote.has_lost(partition.place(), &tier) {
+                let name = &partition.topic_partition;
+                led.duties.remote.note_loss(format!("{name} lacks its manifest, and its segments do not replace it"));
+            }
+            self.garbage.on_tier(tier.first_version);
+            self.surveyed = Some(tier.first_version).filter(|_| !has_gap);
+        }
+        if has_gap {
+            return self.close_gap(&tier, local_start).await;
+        }
+
+        // A full store refuses the commit, and takes it after the removal.
+        let has_committed = if tier.is_on() { self.advance(&tier).await } else { Ok(false) };
+        self.garbage.collect().await;
+        has_committed
+    }
+
+    /// Acts on a log that starts behind the tier. Returns whether it has committed something.
+    async fn close_gap(&mut self, tier: &Tier, local_start: Offset) -> Result<bool, PartitionError> {
+        let (led, partition) = (self.led, &self.led.partition);
+        let has_bug = planted::is(Bug::DropTierAtGap);
+        // A tier begins where the leader's log does.
+        let verdict = if tier.is_on() && !has_bug {
+            gap::judge(led, &(tier.end()..local_start), self.began.elapsed())
+        } else {
+            Verdict::Skip
+        };
+        match verdict {
+            Verdict::GiveWay => {
+                partition.give_way(led.leader_epoch);
+                Ok(false)
+            }
+            Verdict::WaitFor(_) => Ok(false),
+            Verdict::Skip if tier.start == tier.end() || has_bug => {
+                led.raise_start(local_start, partition.epoch_at(local_start), Reason::Replication).await.map(|()| true)
+            }
+            Verdict::Skip => {
+                let (catalog, id, mut written) = (led.catalog(tier).await?, self.id(tier.version + 1), Vec::new());
+                led.duties.check_store().await?;
+                let added = upload_gap(led, id, (tier, local_start), &mut written).await;
+                let added = added.inspect_err(|error| self.on_failed_upload(written, error))?;
+                self.commit(TierChange::Manifest, tier, id, catalog.next(id, tier.start, Some(added))).await?;
+                tracing::error!(
+                    target: "kafka.log.remote.RemoteLogManager",
+                    "The offsets {} to {} of {} are lost: they were removed from the disk before their upload. Consumers skip them",
+                    tier.end(), added.0.extent.end - 1, partition.topic_partition
+                );
+                Ok(true)
+            }
+        }
+    }
+
+    /// Commits the next version if there is a reason for one.
+    async fn advance(&mut self, tier: &Tier) -> Result<bool, PartitionError> {
+        let (led, partition, base) = (self.led, &self.led.partition, tier.end());
+        let (cuts, stable) = (partition.reader().cuts(), partition.last_stable_offset());
+        let may_copy = !partition.config().remote_log_copy_disable && partition.reader().closed_from(base).0 > 0;
+        let closed = if may_copy { led.read(move |reader| reader.closed_segment(base, stable)).await? } else { None };
+        let now = led.duties.node.now();
+        let closed = closed.filter(|it| is_upload_due(&partition.config(), it.timestamp, it.newer_bytes, now));
+        let has_expired = tier.manifest.is_some_and(|it| it.segments > 0 && it.oldest.end <= tier.start);
+        if closed.is_none() && !has_expired && !self.garbage.awaits_version(tier.version + 1) {
+            self.idle_steps = (self.idle_steps + 1) % STEPS_BETWEEN_CHECKS;
+            if self.idle_steps == 0 && partition.reader().log_start_offset() < base {
+                led.verify_manifest(tier).await?;
+            }
+            return Ok(false);
+        }
+
+        let _copier =
+            led.duties.copiers.enter(|| led.duties.node.settings().remote_log_manager_copier_thread_pool_size).await;
+        if closed.is_some() {
+            led.verify_manifest(tier).await?;
+        }
+        let (catalog, id) = (led.catalog(tier).await?, self.id(tier.version + 1));
+        self.garbage.add(catalog.objects_below(tier.start).collect());
+        led.duties.check_store().await?;
+
+        let mut written = Vec::new();
+        let added = match closed {
+            Some(closed) => {
+                let uploaded = upload(led, id, base, (closed, cuts), &mut written).await;
+                Some(uploaded.inspect_err(|error| self.on_failed_upload(written, error))?)
+            }
+            None => None,
+        };
+        let next = catalog.next(id, tier.start, added);
+        check_successor(tier, &next.catalog, stable).map_err(|broken| partition.on_broken_invariant(&broken))?;
+        self.commit(TierChange::Manifest, tier, id, next).await?;
+        Ok(true)
+    }
+
+    /// A listing would add load to a store that asks for less. Only a request without an answer can leave an unknown object.
+    fn on_failed_upload(&mut self, written: Vec<Object>, error: &PartitionError) {
+        self.garbage.add_unread(written);
+        if !matches!(error, PartitionError::Tier(TierError::Store(error)) if error.kind != Failure::NoAnswer) {
+            self.garbage.look_for_orphans();
+        }
+    }
+
+    /// Replaces a lost manifest or page by what the segments' own objects say. Returns whether it did.
+    async fn rebuild_if_lost(&mut self, tier: &Tier, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
+        let (duties, place) = (&self.led.duties, self.led.partition.place());
+        let has_failed = rebuilds.0.is_some_and(|(failed, time)| failed == *tier && time.elapsed() < REBUILD_INTERVAL);
+        let is_due = duties.remote.has_lost(place, tier) && !has_failed;
+        let Some(lost) = ObjectId::of_manifest(tier).filter(|_| is_due) else { return Ok(false) };
+        duties.check_store().await?;
+        for _ in 0..READS_OF_A_LOST_MANIFEST {
+            match duties.remote.load_catalog(place, lost).await {
+                Err(error) if error.is_lost() => {}
+                catalog => {
+                    duties.remote.keep_catalog(place, lost, catalog?);
+                    return Ok(false);
+                }
+            }
+        }
+
+        let Some(catalog) = duties.remote.rebuild_catalog(place, tier).await? else {
+            rebuilds.0 = Some((*tier, Instant::now()));
+            return Ok(false);
+        };
+        tracing::warn!(
+            target: "kafka.log.remote.RemoteLogManager",
+            "The manifest of {} was lost, and is rebuilt from its {} segments. No object is removed while \
+             remote.log.orphan.removal.paused is set",
+            self.led.partition.topic_partition, catalog.segments.len()
+        );
+        let id = self.id(tier.version + 1);
+        self.commit(TierChange::Found, tier, id, catalog.next(id, tier.start, None)).await?;
+        Ok(true)
+    }
+
+    /// Looks for manifests that the metadata has lost in a restore, and continues the newest. Returns whether it did.
+    ///
+    /// A failed attempt leaves a manifest of the next version, too. That one counts only if the metadata's tier is incomplete.
+    async fn survey(&mut self, tier: &Tier, has_gap: bool) -> Result<bool, PartitionError> {
+        let (duties, place, version) = (&self.led.duties, self.led.partition.place(), tier.version);
+        let (remote, partition) = (&duties.remote, &self.led.partition);
+        // After a failover, the listings of all new leaders must not crowd out the readers.
+        let _lister = duties.enter_as_remover().await;
+        let parse = move |name: &str| {
+            let object = Object::parse(&format!("{MANIFESTS}{name}"))?;
+            (object.kind == Kind::Manifest && object.id.version > version).then_some(object.id)
+        };
+        let names = remote
+            .list(remote.prefix(place) + MANIFESTS, Box::new(move |name, _| parse(name).is_some()), MANIFESTS_MAX)
+            .await;
+        let mut newer: Vec<ObjectId> = names.map_err(TierError::from)?.iter().filter_map(|name| parse(name)).collect();
+        newer.sort_unstable();
+        if newer.is_empty() && !has_gap {
+            return Ok(false);
+        }
+
+        let own = match self.led.catalog(tier).await {
+            Err(error) if error.is_lost() => Err(error),
+            own => Ok(own?),
+        };
+        let Some(newest) = newer.last().filter(|newest| newest.version > version + 1 || has_gap || own.is_err()) else {
+            return Ok(false);
+        };
+        let (id, mut found) = (self.id(newest.version + 1), None);
+        let continues = |found: &Catalog| {
+            own.as_ref().ok().is_none_or(|own| found.continues(own)) || planted::is(Bug::TakeNewestManifest)
+        };
+        while found.is_none()
+            && let Some(candidate) = newer.pop()
+        {
+            found = match remote.load_catalog(place, candidate).await {
+                Err(error) if error.is_lost() => None,
+                loaded => Some(loaded?).filter(continues),
+            };
+        }
+
+        let continued = found.as_ref().map(|found| found.next(id, found.start_after(tier), None));
+        let next = match (continued, found) {
+            (Some(next), _)
+                if partition.tier_state.awaits_tier() || !partition.conflicts_with(&wanted(tier, id, &next))? =>
+            {
+                next
+            }
+            // The log lacks the newer records, and may have others at their offsets. The metadata's own manifest may be gone.
+            (_, Some(found)) => {
+                let earlier = found.back_to(tier, self.end_of_agreement(tier, &found));
+                earlier.next(id, earlier.start, None)
+            }
+            _ => match own {
+                Ok(own) => own.next(id, tier.start, None),
+                // The segments may still tell what it was.
+                Err(_) => return Ok(false),
+            },
+        };
+        tracing::warn!(
+            target: "kafka.log.remote.RemoteLogManager",
+            "The remote store knows more of {} than the metadata. Its tier goes on with the offsets {} to {}, and no object is \
+             removed while remote.log.orphan.removal.paused is set",
+            self.led.partition.topic_partition, next.catalog.start, next.catalog.end
+        );
+        self.commit(TierChange::Found, tier, id, next).await?;
+        Ok(true)
+    }
+
+    /// How much of `found` stays for a log that ends below it: all that the log has given up for it.
+    fn end_of_agreement(&self, tier: &Tier, found: &Catalog) -> Offset {
+        if planted::is(Bug::CutTierToMetadata) {
+            return tier.end();
+        }
+        let reader = self.led.partition.reader();
+        let local_start = reader.log_start_offset();
+        // Replicas close segments at different offsets, so the log may start inside a tiered one.
+        let is_older = |offset| reader.epoch_for_offset(offset).is_some_and(|epoch| epoch < self.led.leader_epoch);
+        let end = found.from(local_start - 1).first().map(|segment| segment.extent.end);
+        let end = end.filter(|end| *end <= reader.log_end_offset() && is_older(end - 1) && local_start > tier.end());
+        end.unwrap_or(local_start).max(tier.end())
+    }
+
+    fn id(&self, version: i64) -> ObjectId {
+        ObjectId { version, leader_epoch: self.led.leader_epoch, nonce: rand::random() }
+    }
+
+    async fn commit(
+        &mut self,
+        change: TierChange,
+        tier: &Tier,
+        id: ObjectId,
+        next: Successor,
+    ) -> Result<(), PartitionError> {
+        let (duties, place) = (&self.led.duties, self.led.partition.place());
+        let wanted = TierRecord { topic_id: place.0, partition_id: place.1, tier: wanted(tier, id, &next) };
+        let commit = async {
+            for (object, bytes) in next.writes {
+                duties.remote.put(place, object, bytes).await.map_err(TierError::from)?;
+            }
+            // The store may have been exchanged during the writes.
+            let store_id = Some(duties.check_store().await?);
+            let request = request(&duties.node, change, self.led.leader_epoch, wanted);
+            submit(&duties.node, ChangeTier { based_on: tier.version, store_id, ..request }).await;
+            if ObjectId::of_manifest(&self.led.tier()) == Some(id) { Ok(()) } else { Err(Refusal::NotLeader.into()) }
+        };
+        commit.await.inspect_err(|_: &PartitionError| self.garbage.look_for_orphans())?;
+
+        duties.remote.keep_catalog(place, id, next.catalog);
+        self.garbage.add(next.dropped);
+        Ok(())
+    }
+}
+
+/// The tier after the commit of `next`.
+fn wanted(tier: &Tier, id: ObjectId, next: &Successor) -> Tier {
+    let catalog = &next.catalog;
+    let first = catalog.segments.first().filter(|first| first.base == catalog.start);
+    let start_epoch =
+        if catalog.start == tier.start { tier.start_epoch } else { first.map_or(-1, |first| first.first_epoch) };
+    Tier { version: id.version, start: catalog.start, start_epoch, manifest: catalog.summary(), ..*tier }
+}

@@ -1,0 +1,99 @@
+//! AlterConfigs (key 33): replaces all that is set on a resource; deprecated, still sent by older clients.
+//!
+//! Versions 0-2 (v2 flexible). What concerns this broker is validated here, then the controller decides
+//! (`milena_metadata::decide::alter_configs_legacy`). Source: `ConfigAdminManager.preprocess`, `process`.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
+use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use milena_config::{InvalidAlteration, validate_broker_replace};
+
+use super::context::{Context, EndpointType};
+use super::support::config_resources::{BROKER, OnConfigs, TOPIC, altered_broker, in_order};
+use super::support::permission::{OnCluster, OnGroup, OnTopic};
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::wire::text;
+use crate::registry_topic::{POLICY, PROTECTED, REFUSED, is_compact};
+
+type Key = (i8, String);
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: AlterConfigsRequest,
+    topic: OnTopic,
+    group: OnGroup,
+    cluster: OnCluster,
+) -> AlterConfigsResponse {
+    let permissions = OnConfigs { topic, group, cluster };
+    let order: Vec<Key> = request.resources.iter().map(key).collect();
+    let mut rows: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
+    let mut forwarded = request.clone();
+    forwarded.resources.retain(|resource| match validate(context, resource, permissions) {
+        Ok(()) => true,
+        Err((error, message)) => {
+            // Kafka's brokers deny a change of their configs without a message.
+            let is_silent = context.connection.endpoint_type == EndpointType::Broker
+                && resource.resource_type == BROKER
+                && error == ResponseError::ClusterAuthorizationFailed;
+            rows.push((key(resource), row(resource, error, (!is_silent).then_some(message.as_str()))));
+            false
+        }
+    });
+    if !forwarded.resources.is_empty() {
+        let resources = forwarded.resources.clone();
+        match context.node.submit((context.version, forwarded), ADMIN_TIMEOUT).await {
+            Ok(response) => rows.extend(
+                response.responses.into_iter().map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
+            ),
+            Err(error) => {
+                let message = error.to_string();
+                let refused = |resource| (key(resource), row(resource, error, Some(message.as_str())));
+                rows.extend(resources.iter().map(refused));
+            }
+        }
+    }
+    AlterConfigsResponse::default().with_responses(in_order(&order, rows))
+}
+
+fn key(resource: &AlterConfigsResource) -> Key {
+    (resource.resource_type, resource.resource_name.to_string())
+}
+
+fn row(resource: &AlterConfigsResource, error: ResponseError, message: Option<&str>) -> AlterConfigsResourceResponse {
+    AlterConfigsResourceResponse::default()
+        .with_resource_type(resource.resource_type)
+        .with_resource_name(resource.resource_name.clone())
+        .with_error_code(error.code())
+        .with_error_message(message.map(text))
+}
+
+fn validate(
+    context: &Context<'_>,
+    resource: &AlterConfigsResource,
+    permissions: OnConfigs,
+) -> Result<(), (ResponseError, String)> {
+    permissions.check(context, resource.resource_type, &resource.resource_name)?;
+    if resource.resource_type == TOPIC && context.node.protects_topic(&resource.resource_name) {
+        // A key that the request leaves out is removed.
+        let policy = resource.configs.iter().find(|config| config.name.as_str() == POLICY);
+        if !is_compact(policy.and_then(|config| config.value.as_deref())) {
+            return Err((REFUSED, PROTECTED.to_owned()));
+        }
+    }
+    if resource.resource_type != BROKER {
+        return Ok(());
+    }
+    let scope = altered_broker(context, &resource.resource_name)?;
+    let mut entries = Vec::with_capacity(resource.configs.len());
+    for config in &resource.configs {
+        // A null value is the controller's to refuse.
+        let Some(value) = &config.value else { return Ok(()) };
+        entries.push((config.name.as_str(), value.as_str()));
+    }
+    let image = context.node.image();
+    validate_broker_replace(&context.node.config, &image, scope, &entries).map_err(|error| match error {
+        InvalidAlteration::InvalidRequest(message) => (ResponseError::InvalidRequest, message),
+        InvalidAlteration::InvalidConfig(message) => (ResponseError::InvalidConfig, message),
+    })
+}

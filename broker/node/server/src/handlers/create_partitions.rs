@@ -1,0 +1,56 @@
+//! CreatePartitions (key 37): decided by the controller (`milena_metadata::decide::create_partitions`).
+//!
+//! Versions 0-3: v2 flexible, v3 quota violations (KIP-599).
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
+
+use super::context::Context;
+use super::support::permission::OnTopic;
+use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::support::throttling::submit_mutation;
+use super::support::timeouts::timeout;
+use super::support::wire::text;
+use crate::registry_topic::{PROTECTED, REFUSED};
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: CreatePartitionsRequest,
+    alter: OnTopic,
+) -> CreatePartitionsResponse {
+    let check = |name: &TopicName| {
+        alter.check(context, name)?;
+        if context.node.protects_topic(name) { Err(REFUSED) } else { Ok(()) }
+    };
+    let denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
+    let mut response = submit(context, request).await;
+    response.results.extend(denied.into_iter().map(|(name, error)| {
+        let message = match error {
+            ResponseError::InvalidRequest => Some(text(DUPLICATE_NAME)),
+            ResponseError::PolicyViolation => Some(text(PROTECTED)),
+            _ => None,
+        };
+        CreatePartitionsTopicResult::default().with_name(name).with_error_code(error.code()).with_error_message(message)
+    }));
+    response
+}
+
+async fn submit(context: &Context<'_>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+    let refused = |error: ResponseError| {
+        let rows = request.topics.iter().map(|topic| {
+            CreatePartitionsTopicResult::default()
+                .with_name(topic.name.clone())
+                .with_error_code(error.code())
+                .with_error_message(None)
+        });
+        CreatePartitionsResponse::default().with_results(rows.collect())
+    };
+    if request.topics.is_empty() {
+        return CreatePartitionsResponse::default();
+    }
+    let Some(timeout) = timeout(request.timeout_ms) else { return refused(ResponseError::RequestTimedOut) };
+    submit_mutation(context, (context.version, request.clone()), timeout, |response| response.throttle_time_ms)
+        .await
+        .unwrap_or_else(refused)
+}

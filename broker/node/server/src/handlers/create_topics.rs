@@ -1,0 +1,82 @@
+//! CreateTopics (key 19): decided by the controller (`milena_metadata::decide::create_topics`).
+//!
+//! Versions 0-7: v1 validate only and error messages, v2 throttle time, v5 flexible and effective configs in the answer (KIP-525), v7 topic ids.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
+
+use super::context::Context;
+use super::support::permission::{OnCluster, OnTopic};
+use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::support::throttling::submit_mutation;
+use super::support::timeouts::timeout;
+use super::support::wire::text;
+use crate::registry_topic::{self, PROTECTED, REFUSED};
+
+/// First version whose answer describes the new topics.
+const CONFIGS: i16 = 5;
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: CreateTopicsRequest,
+    create_any: OnCluster,
+    create: OnTopic,
+    describe_configs: OnTopic,
+) -> CreateTopicsResponse {
+    let may_create_any = create_any.allows(context);
+    let check = |name: &TopicName| if may_create_any { Ok(()) } else { create.check(context, name) };
+    let mut denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
+    request.topics.retain_mut(|topic| {
+        if !context.node.protects_topic(&topic.name) {
+            return true;
+        }
+        // For an existing topic the controller answers TOPIC_ALREADY_EXISTS, which clients expect.
+        if !registry_topic::is_fit(topic) && context.node.image().topics.by_name(&topic.name).is_none() {
+            denied.insert(topic.name.clone(), REFUSED);
+            return false;
+        }
+        registry_topic::complete(context.node, topic);
+        true
+    });
+    let mut response = submit(context, request).await;
+    for created in response.topics.iter_mut().filter(|row| row.error_code == 0 && context.version >= CONFIGS) {
+        if !describe_configs.allows(context, &created.name) {
+            *created = bare_row(created.name.clone())
+                .with_topic_id(created.topic_id)
+                .with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code());
+        }
+    }
+    response.topics.extend(denied.into_iter().map(|(name, error)| {
+        let message = match error {
+            ResponseError::InvalidRequest => DUPLICATE_NAME,
+            ResponseError::PolicyViolation => PROTECTED,
+            _ => "Authorization failed.",
+        };
+        bare_row(name).with_error_code(error.code()).with_error_message(Some(text(message)))
+    }));
+    response
+}
+
+async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let refused = |topics: &[CreatableTopic], error: ResponseError| {
+        let rows = topics.iter().map(|topic| bare_row(topic.name.clone()).with_error_code(error.code()));
+        CreateTopicsResponse::default().with_topics(rows.collect())
+    };
+    if request.topics.is_empty() {
+        return CreateTopicsResponse::default();
+    }
+    let Some(timeout) = timeout(request.timeout_ms) else {
+        return refused(&request.topics, ResponseError::RequestTimedOut);
+    };
+    let topics = request.topics.clone();
+    submit_mutation(context, (context.version, request), timeout, |response| response.throttle_time_ms)
+        .await
+        .unwrap_or_else(|error| refused(&topics, error))
+}
+
+/// A row without partitions, replicas and configs.
+fn bare_row(name: TopicName) -> CreatableTopicResult {
+    CreatableTopicResult::default().with_name(name).with_error_message(None)
+}

@@ -1,0 +1,101 @@
+//! DeleteTopics (key 20): decided by the controller (`milena_metadata::decide::delete_topics`).
+//!
+//! Versions 0-6: v1 throttle time, v4 flexible, v5 error messages, v6 topic ids (KIP-516). With `delete.topic.enable=false` every row
+//! is refused, whether the topic exists or not. The topic of the schema registry is refused with POLICY_VIOLATION.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
+use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use uuid::Uuid;
+
+use super::context::Context;
+use super::support::errors::{UNKNOWN_TOPIC, denial_message};
+use super::support::permission::{OnCluster, OnTopic};
+use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::support::throttling::submit_mutation;
+use super::support::timeouts::timeout;
+use super::support::wire::{text, topic_name};
+use crate::registry_topic::{PROTECTED, REFUSED};
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: DeleteTopicsRequest,
+    delete_any: OnCluster,
+    describe: OnTopic,
+    delete: OnTopic,
+) -> DeleteTopicsResponse {
+    if !context.node.settings().delete_topic_enable {
+        return submit(context, request).await;
+    }
+    let (image, may_delete_any) = (context.node.image(), delete_any.allows(context));
+    let authorize = |(name, id): &(Option<TopicName>, Uuid)| match name {
+        _ if may_delete_any => Ok(()),
+        Some(name) if id.is_nil() => {
+            describe.check(context, name)?;
+            let exists = image.topics.by_name(name).is_some();
+            delete
+                .check(context, name)
+                .map_err(|error| if exists { error } else { ResponseError::UnknownTopicOrPartition })
+        }
+        // The controller may know an id that this node does not know yet, and would delete that topic unchecked.
+        None if !id.is_nil() => {
+            delete.check(context, &image.topics.by_id(*id).ok_or(ResponseError::UnknownTopicId)?.name)
+        }
+        // The controller refuses a row with both or neither.
+        _ => Ok(()),
+    };
+    let check = |row: &(Option<TopicName>, Uuid)| {
+        authorize(row)?;
+        let name = row.0.as_ref().map(|name| name.as_str()).or(image.topics.by_id(row.1).map(|topic| &*topic.name));
+        if name.is_some_and(|name| context.node.protects_topic(name)) { Err(REFUSED) } else { Ok(()) }
+    };
+    let mut denied = take_denied(&mut request.topic_names, |name| (Some(name.clone()), Uuid::nil()), check);
+    denied.extend(take_denied(&mut request.topics, |topic| (topic.name.clone(), topic.topic_id), check));
+    let mut response = submit(context, request).await;
+    response.responses.extend(denied.into_iter().map(|((name, id), error)| {
+        let message = match error {
+            ResponseError::InvalidRequest if name.is_some() => DUPLICATE_NAME,
+            ResponseError::InvalidRequest => "Duplicate topic id.",
+            ResponseError::UnknownTopicOrPartition => UNKNOWN_TOPIC,
+            ResponseError::UnknownTopicId => "This server does not host this topic ID.",
+            ResponseError::PolicyViolation => PROTECTED,
+            denial => denial_message(denial),
+        };
+        let visible = image.topics.by_id(id).filter(|topic| describe.allows(context, &topic.name));
+        DeletableTopicResult::default()
+            .with_name(visible.map(|topic| topic_name(&topic.name)).or(name))
+            .with_topic_id(id)
+            .with_error_code(error.code())
+            .with_error_message(Some(text(message)))
+    }));
+    response
+}
+
+async fn submit(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    let refused = |error: ResponseError| {
+        let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
+        let by_either = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
+        let rows = by_name.chain(by_either).map(|(name, topic_id)| {
+            let mut row = DeletableTopicResult::default().with_name(name).with_error_code(error.code());
+            if context.version >= 6 {
+                row = row.with_topic_id(topic_id);
+            }
+            row
+        });
+        DeleteTopicsResponse::default().with_responses(rows.collect())
+    };
+    if !context.node.settings().delete_topic_enable {
+        let error =
+            if context.version < 3 { ResponseError::InvalidRequest } else { ResponseError::TopicDeletionDisabled };
+        return refused(error);
+    }
+    if request.topics.is_empty() && request.topic_names.is_empty() {
+        return DeleteTopicsResponse::default();
+    }
+    let Some(timeout) = timeout(request.timeout_ms) else {
+        return refused(ResponseError::RequestTimedOut);
+    };
+    submit_mutation(context, (context.version, request.clone()), timeout, |response| response.throttle_time_ms)
+        .await
+        .unwrap_or_else(refused)
+}

@@ -1,0 +1,294 @@
+//! Fetch as followers send it: everything up to the log end of the partitions that this broker leads.
+//!
+//! A request says how far the follower's logs reach, which may move high watermarks and bring it into sync. The answer waits
+//! until one of the follower's partitions has something for it, the deadline has come, or the follower has sent its next
+//! request. What the two say to each other beyond Kafka's Fetch stands in `replication/messages.rs`.
+//! Source: `ReplicaManager.fetchMessages` with a `FetchParams` of a follower.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_metadata::image::FETCH_PROOF;
+use milena_partition_core::{FollowerFetch, ReadPosition, Refusal};
+use milena_protocol::fetch_request::{FetchPartition, FetchRequest, Stream};
+use milena_protocol::fetch_response::{
+    EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NextRow, PartitionResponse, TopicResponse,
+};
+use milena_replica::fetch::read::{checked, checked_whole};
+use milena_replica::fetch::session::INITIAL_EPOCH;
+use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::partition::{Partition, PartitionError};
+use milena_replica::replica::waiting_followers::{FollowerSession, Waiting};
+use milena_storage::planted::{self, Bug};
+use subtle::ConstantTimeEq;
+use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
+
+use super::super::context::Context;
+use super::super::support::errors::{code_of, code_of_refusal};
+use super::super::support::outcome::{HasOutcome as _, Outcome};
+use super::{Reply, respond};
+use crate::node::Node;
+
+/// First version with a follower's broker epoch (KIP-903).
+const REPLICA_STATE: i16 = 15;
+
+/// Whether the request comes from a registered broker. A client that posed as a follower could make the leader acknowledge
+/// records that are not replicated (CVE-2018-1288).
+pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool {
+    let (replica, image) = (&request.replica, context.node.image());
+    let Some(broker) = image.brokers.get(replica.id) else { return false };
+    let proof = replica.incarnation_id;
+    let is_proven = proof.is_some_and(|proof| proof.as_bytes().ct_eq(broker.incarnation_id.as_bytes()).into());
+    context.version >= REPLICA_STATE
+        && broker.id != context.node.id
+        && broker.epoch <= replica.epoch
+        && (is_proven || !(broker.has_feature(FETCH_PROOF) || image.is_left_by_kafka(broker)))
+}
+
+struct Row {
+    topic_id: Uuid,
+    response: PartitionResponse,
+    /// In a stream: the position after these records.
+    next: Option<FollowerFetch>,
+}
+
+/// When a request is answered at the latest.
+#[derive(Clone, Copy)]
+struct Deadlines {
+    usual: Instant,
+    /// If there is nothing at all to tell.
+    idle: Option<Instant>,
+}
+
+impl Deadlines {
+    fn of(node: &Node, request: &FetchRequest) -> Self {
+        let (now, wait_ms) = (Instant::now(), i64::from(request.max_wait_ms.max(0)));
+        // A connection whose request waits too long counts as idle, and is closed.
+        let max_idle_ms = node.config.settings.connections_max_idle_ms;
+        let most_ms = if max_idle_ms < 0 { i64::MAX } else { max_idle_ms / 2 };
+        let idle_ms = i64::from(request.replica.idle_wait_ms).min(most_ms);
+        let after = |ms: i64| now + Duration::from_millis(ms as u64);
+        Self { usual: after(wait_ms), idle: (idle_ms > wait_ms).then(|| after(idle_ms)) }
+    }
+}
+
+impl Row {
+    /// The row names the position of `fetch`: the follower may have asked for another one meanwhile.
+    fn new(topic_id: Uuid, index: i32, fetch: &FollowerFetch, error_code: i16) -> Self {
+        let response = PartitionResponse {
+            current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: fetch.leader_epoch }),
+            read_for: Some(EpochEndOffset { epoch: fetch.last_fetched_epoch, end_offset: fetch.fetch_offset }),
+            ..PartitionResponse::new(index, error_code)
+        };
+        Self { topic_id, response, next: None }
+    }
+
+    fn refused(partition: &Partition, fetch: &FollowerFetch, error: &PartitionError) -> Self {
+        let row = |code| Self::new(partition.topic_id, partition.topic_partition.partition, fetch, code);
+        if !matches!(error, PartitionError::Refused(Refusal::OffsetOutOfRange)) {
+            return row(code_of(error).code());
+        }
+        let (start, end) = (partition.reader().log_start_offset(), partition.reader().log_end_offset());
+        // The follower truncates to these bounds. They must not be those of a log that follows another leader by now.
+        if let Err(error) = partition.check_leader(fetch.leader_epoch) {
+            return row(code_of(&error).code());
+        }
+        let mut row = row(code_of(error).code());
+        (row.response.log_start_offset, row.response.high_watermark) = (start, end);
+        row
+    }
+}
+
+pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Reply {
+    let node = context.node;
+    let FetchRequest { replica, session_id, session_epoch: epoch, max_bytes, .. } = request;
+    let session = match node.followers.begin(&replica, session_id, epoch) {
+        Ok(session) => session,
+        Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..FetchResponse::default() }),
+    };
+    if epoch == INITIAL_EPOCH {
+        return respond(context, FetchResponse { session_id: session.id, ..FetchResponse::default() });
+    }
+    let mut rows = Vec::new();
+    for topic in &request.topics {
+        for asked in &topic.partitions {
+            let fetch = FollowerFetch {
+                replica_id: replica.id,
+                broker_epoch: replica.epoch,
+                leader_epoch: asked.current_leader_epoch,
+                fetch_offset: asked.fetch_offset,
+                last_fetched_epoch: asked.last_fetched_epoch,
+                log_start_offset: asked.log_start_offset,
+                cleaned: asked.cleaned,
+            };
+            if let Stream::Reports(stream) = asked.stream {
+                let is_accepted = accepts_report(node, topic.id, asked, &fetch).await;
+                session.on_report((topic.id.as_u128(), asked.index), stream, is_accepted);
+            } else {
+                rows.extend(ask(node, &session, topic.id, asked, fetch).await);
+            }
+        }
+    }
+    let deadlines = Deadlines::of(node, &request);
+    let (node, version, correlation_id) = (Arc::clone(node), context.version, context.correlation_id);
+    // The next request is read meanwhile.
+    Reply::Later(Box::pin(async move {
+        let responses = by_topic(gather(&node, &session, epoch, rows, max_bytes, deadlines).await);
+        let response = FetchResponse { session_id: session.id, responses, ..FetchResponse::default() };
+        let outcome = Outcome { is_replication: true, ..response.outcome() };
+        Reply::Chunks(response.encode_frame(version, correlation_id), outcome)
+    }))
+}
+
+/// Takes over how far the follower has written a stream. Returns whether its log agrees with this one.
+async fn accepts_report(node: &Node, topic_id: Uuid, asked: &FetchPartition, fetch: &FollowerFetch) -> bool {
+    let Ok(partition) = node.replicas.get(topic_id, asked.index) else { return false };
+    partition.count(Counted::FetchRequests, 1);
+    matches!(partition.on_follower_fetch(fetch, asked.high_watermark).await, Ok(ReadPosition::Agrees))
+}
+
+/// Takes over how far the follower's log reaches. Answers a row if there is something to say about that.
+async fn ask(
+    node: &Node,
+    session: &Arc<FollowerSession>,
+    topic_id: Uuid,
+    asked: &FetchPartition,
+    fetch: FollowerFetch,
+) -> Option<Row> {
+    let FetchPartition { index, max_bytes, has_readers, stream, .. } = *asked;
+    let partition = match node.replicas.get(topic_id, index) {
+        Ok(partition) => partition,
+        Err(refusal) => return Some(Row::new(topic_id, index, &fetch, code_of_refusal(refusal).code())),
+    };
+    partition.count(Counted::FetchRequests, 1);
+    match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
+        Ok(ReadPosition::Agrees) => {
+            session
+                .wait(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() }, asked.high_watermark);
+            None
+        }
+        Ok(ReadPosition::Diverges(end)) => {
+            let mut row = Row::new(topic_id, index, &fetch, 0);
+            row.response.diverging_epoch = Some(EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
+            Some(row)
+        }
+        Err(error) => Some(Row::refused(&partition, &fetch, &error)),
+    }
+}
+
+/// Waits until there is something to tell, and adds it.
+async fn gather(
+    node: &Node,
+    session: &Arc<FollowerSession>,
+    epoch: i32,
+    mut rows: Vec<Row>,
+    max_bytes: i32,
+    deadlines: Deadlines,
+) -> Vec<Row> {
+    // The first batch comes whatever the limit is (KIP-74).
+    let mut left = max_bytes.max(1) as usize;
+    let mut streams = Vec::new();
+    session.recall(Instant::now());
+    loop {
+        while left > 0
+            && let Some(waiting) = session.next_ready()
+        {
+            if is_throttled(node, &waiting) {
+                // At once: the follower may name the partition again, and only its newest fetch must be answered.
+                session.put_back(waiting, Instant::now());
+                continue;
+            }
+            // Each at least one batch: a large one would never arrive behind a busy partition.
+            let row = read(node, &waiting, left, true).await;
+            left = left.saturating_sub(row.response.record_bytes());
+            streams.extend(waiting.stream.map(|stream| (rows.len(), stream, waiting)));
+            rows.push(row);
+        }
+        if !rows.is_empty() || !session.is_newest(epoch) {
+            break;
+        }
+        let deadline = deadlines.idle.filter(|_| session.rest()).unwrap_or(deadlines.usual);
+        if timeout_at(deadline, session.changed()).await.is_err() {
+            break;
+        }
+    }
+    for waiting in session.committed() {
+        let mut row = read(node, &waiting, 0, false).await;
+        row.response.keeps_waiting = session.keeps_waiting && row.response.error_code == 0;
+        if !row.response.keeps_waiting {
+            session.end_wait(&waiting);
+        }
+        rows.push(row);
+    }
+    // Last of all, so that an answer has one row of each stream.
+    for (index, stream, sent) in streams {
+        let Row { response, next, .. } = &mut rows[index];
+        if let Some(next) = next.filter(|_| planted::is(Bug::CountSentRecords)) {
+            _ = sent.partition.on_follower_fetch(&next, response.high_watermark).await;
+        }
+        let goes_on = session.send_ahead(sent, *next, response.high_watermark);
+        response.next_row =
+            next.filter(|_| goes_on).map(|FollowerFetch { fetch_offset, last_fetched_epoch, .. }| NextRow {
+                stream,
+                last_fetched_epoch,
+                fetch_offset,
+            });
+    }
+    rows
+}
+
+/// Whether a follower has to wait for the limit of replication. One that is in sync does not: producers wait for it.
+fn is_throttled(node: &Node, Waiting { partition, fetch, .. }: &Waiting) -> bool {
+    let (name, now) = (&partition.topic_partition, node.clock.monotonic());
+    node.replication_quotas.leader.is_exceeded(name, now) && !node.replicas.is_in_sync(partition, fetch.replica_id)
+}
+
+/// What a partition has for its follower.
+async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) -> Row {
+    let Waiting { partition, fetch, max_bytes, .. } = waiting;
+    let max_bytes = left.min((*max_bytes).max(0) as usize);
+    let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
+        Ok(fetched) => fetched,
+        Err(error) => return Row::refused(partition, fetch, &error),
+    };
+    let mut row = Row::new(partition.topic_id, partition.topic_partition.partition, fetch, 0);
+    row.response.high_watermark = fetched.high_watermark;
+    row.response.last_stable_offset = fetched.last_stable_offset;
+    row.response.log_start_offset = fetched.log_start_offset;
+    row.response.gap_end = fetched.gap_end;
+    let cleaned_everywhere = partition.published().cleaned_everywhere;
+    if cleaned_everywhere > 0 && node.image().features.replicas_report_compaction() {
+        row.response.cleaned_everywhere = cleaned_everywhere;
+    }
+    if let Some(local) = fetched.found.take_local() {
+        let checked = match waiting.stream {
+            Some(_) => checked_whole(partition, local).await,
+            None => checked(partition, local).await.map(|chunk| (chunk, None)),
+        };
+        match checked {
+            Ok((chunk, last)) => {
+                row.next = last.map(|last| fetch.after(&last));
+                let (name, now) = (&partition.topic_partition, node.clock.monotonic());
+                node.replication_quotas.leader.record(name, chunk.len(), now);
+                node.replicas.host().traffic.replication_bytes_out.add(chunk.len() as u64);
+                row.response.records = vec![chunk];
+            }
+            Err(error) => {
+                return Row::refused(partition, fetch, &error);
+            }
+        }
+    }
+    row
+}
+
+fn by_topic(rows: Vec<Row>) -> Vec<TopicResponse> {
+    let mut topics: Vec<TopicResponse> = Vec::new();
+    for Row { topic_id, response, .. } in rows {
+        match topics.last_mut() {
+            Some(last) if last.topic_id == topic_id => last.partitions.push(response),
+            _ => topics.push(TopicResponse { topic: Arc::default(), topic_id, partitions: vec![response] }),
+        }
+    }
+    topics
+}

@@ -1,0 +1,501 @@
+//! Produce (key 0): append record batches to partitions this broker leads.
+//!
+//! Versions 0-13: v0-2 carry message sets, which become one batch (or batches: 3.9 lets them), v1 throttle time, v2
+//! time of the append, v3 transactional id, v5 log start offset, v8 record errors (KIP-467), v9 flexible, v10 current leader in the answer
+//! (KIP-951), v11 TRANSACTION_ABORTABLE, v12 implicit transaction partitions (KIP-890), v13 topic ids (KIP-516).
+//!
+//! Order of checks, as in `KafkaApis.handleProduceRequest`: transactional id, topic authorization, existence, batch format;
+//! then acks, internal topics, the transaction, leadership, min in-sync replicas, a mirror, size, batch, producer state. With `acks=0`
+//! there is no answer: an error closes the connection instead. A partition named twice gets one row, for its last
+//! batch.
+
+mod transaction;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+};
+use kafka_protocol::messages::{BrokerId, ProduceResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use milena_metadata::image::{MetadataImage, TopicImage};
+use milena_metrics::activity::Subject;
+use milena_protocol::produce_request::{ProducePartition, ProduceRequest, ProduceTopic};
+use milena_protocol::{BatchHeader, LeaderEpoch, Timestamp};
+use milena_storage::error::ProducerStateError;
+use milena_storage::validate::{ValidationError, check_produce};
+use milena_storage::{AppendError, AppendOrigin};
+use uuid::Uuid;
+
+use self::transaction::{Admissions, Batch};
+use super::context::{Context, Head};
+use super::support::endpoints::{Endpoint, advertised, current_leader};
+use super::support::errors::code_of;
+use super::support::partitions::hosted;
+use super::support::permission::{OnTopic, OnTransactionalId};
+use super::support::refusals::topic_key;
+use super::support::wire::text;
+use super::{Reply, encode};
+use crate::node::Node;
+use milena_metadata::decide::is_internal;
+use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Partition, PartitionError};
+
+/// First version whose records are batches.
+const BATCHES: i16 = 3;
+/// First version whose clients know KAFKA_STORAGE_ERROR. To those before it is an unknown error, with which they give the
+/// records up; told to look for the leader again they try again, as Kafka had them do up to 2.7.
+const STORAGE_ERROR: i16 = 4;
+const TOPIC_IDS: i16 = 13;
+/// First version whose answer has room for record errors and a message.
+const RECORD_ERRORS: i16 = 8;
+/// First version whose answer names the current leader.
+const CURRENT_LEADER: i16 = 10;
+/// The one client that may write to internal topics.
+const ADMIN_CLIENT: &str = "__admin_client";
+/// The errors that Kafka does not count as failed requests.
+const EXPECTED: [ResponseError; 6] = [
+    ResponseError::UnknownTopicOrPartition,
+    ResponseError::NotLeaderOrFollower,
+    ResponseError::MessageTooLarge,
+    ResponseError::RecordListTooLarge,
+    ResponseError::CorruptMessage,
+    ResponseError::KafkaStorageError,
+];
+
+/// What became of one partition's records.
+struct Row {
+    index: i32,
+    outcome: Outcome,
+    /// For NOT_LEADER_OR_FOLLOWER from v10 on.
+    current_leader: Option<(i32, LeaderEpoch)>,
+}
+
+enum Outcome {
+    Refused(Refusal),
+    Appended { appended: Appended, partition: Arc<Partition> },
+}
+
+#[derive(Clone)]
+struct Refusal {
+    code: i16,
+    message: Option<String>,
+    record_errors: Vec<(i32, String)>,
+    log_start_offset: i64,
+}
+
+impl From<ResponseError> for Refusal {
+    fn from(error: ResponseError) -> Self {
+        Self { code: error.code(), message: None, record_errors: Vec::new(), log_start_offset: -1 }
+    }
+}
+
+/// The rows of one topic, in the order of the request.
+struct TopicRows {
+    name: TopicName,
+    /// As the request has it: nil before v13.
+    topic_id: Uuid,
+    known_id: Option<Uuid>,
+    partitions: Vec<Row>,
+}
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    body: BytesMut,
+    write_transaction: OnTransactionalId,
+    write_topic: OnTopic,
+) -> Reply {
+    let request = match ProduceRequest::decode(body, context.version) {
+        Ok(request) => request,
+        Err(error) => return Reply::Close(error.to_string()),
+    };
+    let (acks, timeout_ms) = (request.acks, request.timeout_ms);
+    context.connection.state.has_produced.store(true, Ordering::Relaxed);
+    let now = context.node.now();
+    let topics = append_all(context, request, now, write_transaction, write_topic).await;
+    if acks == 0 {
+        return match topics.iter().flat_map(|topic| &topic.partitions).find_map(|row| refused(&row.outcome)) {
+            Some(code) => Reply::Close(format!("a produce request with acks=0 failed with error {code}")),
+            None => Reply::Nothing,
+        };
+    }
+    let head = context.head();
+    let waits = topics.iter().flat_map(|topic| &topic.partitions).any(|row| match &row.outcome {
+        Outcome::Appended { appended, .. } => appended.wait.is_some(),
+        Outcome::Refused(_) => false,
+    });
+    if !waits {
+        return encode(head, &answer(head, context.node, &context.connection.listener, topics));
+    }
+    let (node, listener) = (Arc::clone(context.node), Arc::clone(&context.connection.listener));
+    // From now on, not from when the answers before this one have left.
+    let deadline = tokio::time::Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
+    Reply::Later(Box::pin(async move {
+        let topics = acknowledged(topics, deadline).await;
+        encode(head, &answer(head, &node, &listener, topics))
+    }))
+}
+
+fn refused(outcome: &Outcome) -> Option<i16> {
+    match outcome {
+        Outcome::Refused(refusal) => Some(refusal.code),
+        Outcome::Appended { .. } => None,
+    }
+}
+
+async fn append_all(
+    context: &Context<'_>,
+    request: ProduceRequest,
+    now: Timestamp,
+    write_transaction: OnTransactionalId,
+    write_topic: OnTopic,
+) -> Vec<TopicRows> {
+    let image = context.node.image();
+    let ProduceRequest { transactional_id, acks, mut topics, .. } = request;
+    let all = || topics.iter().flat_map(|topic| &topic.partitions);
+    // Kafka looks for transactional batches before anything else: one that is malformed fails every row, and one
+    // without a transactional id refuses every row (`RequestUtils`).
+    let malformed = all().find_map(|partition| {
+        match check_produce(partition.records.as_deref().unwrap_or_default(), context.version) {
+            Err(error @ ValidationError::MalformedFirstBatch(_)) => Some(error),
+            _ => None,
+        }
+    });
+    let is_transactional = all().any(|partition| transactional_header(partition).is_some());
+    let mut refusal = match (&malformed, &transactional_id) {
+        (Some(error), _) => Some(refusal_of_validation(error, -1)),
+        (None, None) if is_transactional => Some(ResponseError::TransactionalIdAuthorizationFailed.into()),
+        (None, Some(id)) if is_transactional => write_transaction.check(context, id).err().map(Refusal::from),
+        (None, _) => None,
+    };
+    for topic in &mut topics {
+        topic.partitions = last_of_each(std::mem::take(&mut topic.partitions));
+    }
+    let found: Vec<_> = topics.iter().map(|topic| find_topic(context, &image, topic, write_topic)).collect();
+    let mut admissions = Admissions::new();
+    if let (None, true, Some(transactional_id)) = (&refusal, is_transactional, &transactional_id) {
+        let batches = transactional_batches(context, &topics, &found);
+        match transaction::admit(context, transactional_id, &batches).await {
+            Ok(admitted) => admissions = admitted,
+            Err(error) => refusal = Some(error),
+        }
+    }
+    let mut answered = Vec::with_capacity(topics.len());
+    for (ProduceTopic { name, topic_id, partitions }, topic) in topics.into_iter().zip(found) {
+        let (key, mut rows) = (topic_key(&name, topic_id), Vec::with_capacity(partitions.len()));
+        for partition in partitions {
+            let (index, bytes) = (partition.index, partition.records.as_deref().map_or(0, <[u8]>::len));
+            let outcome = match &refusal {
+                Some(refusal) => Err(refusal.clone()),
+                None => append_in_order(context, key, topic, partition, &admissions, acks, now).await,
+            };
+            let outcome = match outcome {
+                Ok((appended, partition)) => Outcome::Appended { appended, partition },
+                Err(refusal) => {
+                    remember(context, topic.ok(), bytes, &refusal);
+                    Outcome::Refused(refusal)
+                }
+            };
+            rows.push(Row { index, outcome, current_leader: None });
+        }
+        // Kafka's answer is made from its rows: a topic without partitions leaves no trace.
+        if rows.is_empty() {
+            continue;
+        }
+        let name =
+            if context.version >= TOPIC_IDS { TopicName::default() } else { TopicName(StrBytes::from_string(name)) };
+        answered.push(TopicRows { name, topic_id, known_id: topic.ok().map(|topic| topic.id), partitions: rows });
+    }
+    answered
+}
+
+/// The topic to write to. A client without permission does not learn whether a name exists.
+fn find_topic<'a>(
+    context: &Context<'_>,
+    image: &'a MetadataImage,
+    asked: &ProduceTopic,
+    write: OnTopic,
+) -> Result<&'a TopicImage, ResponseError> {
+    if context.version >= TOPIC_IDS {
+        let topic = image.topics.by_id(asked.topic_id).ok_or(ResponseError::UnknownTopicId)?;
+        return write.check(context, &topic.name).map(|()| &**topic);
+    }
+    write.check(context, &asked.name)?;
+    image.topics.by_name(&asked.name).map(|topic| &**topic).ok_or(ResponseError::UnknownTopicOrPartition)
+}
+
+/// Keeps a refusal for the doctor and the console.
+fn remember(context: &Context<'_>, topic: Option<&TopicImage>, bytes: usize, refusal: &Refusal) {
+    let (node, who) = (context.node, &context.connection.state.connected);
+    node.counters.clients.on_error(node.now(), who, (context.key, refusal.code), || {
+        let Some(topic) = topic else { return (None, String::new()) };
+        let detail = if refusal.code == ResponseError::MessageTooLarge.code() {
+            let limit = node.log_config(&node.image(), &topic.name).max_message_bytes;
+            format!("the batch has {bytes} bytes, and max.message.bytes is {limit}")
+        } else {
+            refusal
+                .record_errors
+                .first()
+                .map(|(_, text)| text)
+                .or(refusal.message.as_ref())
+                .cloned()
+                .unwrap_or_default()
+        };
+        (Some(Subject::Topic(topic.name.to_string())), detail)
+    });
+}
+
+/// The header of a batch that belongs to a transaction.
+fn transactional_header(partition: &ProducePartition) -> Option<BatchHeader> {
+    let header = BatchHeader::parse(partition.records.as_deref()?).ok()?;
+    header.attributes.is_transactional().then_some(header)
+}
+
+/// The batches about which the transaction's coordinator has a say: those that are not refused already.
+fn transactional_batches<'a>(
+    context: &Context<'_>,
+    topics: &[ProduceTopic],
+    found: &[Result<&'a TopicImage, ResponseError>],
+) -> Vec<Batch<'a>> {
+    let mut batches = Vec::new();
+    for (ProduceTopic { partitions, .. }, topic) in topics.iter().zip(found) {
+        let Ok(topic) = *topic else { continue };
+        for partition in partitions.iter().filter(|partition| topic.partitions.contains_key(&partition.index)) {
+            let header = transactional_header(partition).filter(BatchHeader::has_producer_id);
+            let is_valid = check_produce(partition.records.as_deref().unwrap_or_default(), context.version).is_ok();
+            batches.extend(header.filter(|_| is_valid).map(|header| Batch { topic, index: partition.index, header }));
+        }
+    }
+    batches
+}
+
+/// A partition named twice counts with its last batch.
+fn last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
+    if partitions.len() < 2 {
+        return partitions;
+    }
+    let last: BTreeMap<i32, usize> =
+        partitions.iter().enumerate().map(|(place, partition)| (partition.index, place)).collect();
+    let mut place = 0;
+    let mut kept = partitions;
+    kept.retain(|partition| {
+        place += 1;
+        last.get(&partition.index) == Some(&(place - 1))
+    });
+    kept
+}
+
+/// Appends, and treats a batch behind a refused one as [`refusals`](super::support::refusals) says.
+async fn append_in_order(
+    context: &Context<'_>,
+    topic_key: Uuid,
+    topic: Result<&TopicImage, ResponseError>,
+    partition: ProducePartition,
+    admissions: &Admissions,
+    acks: i16,
+    now: Timestamp,
+) -> Result<(Appended, Arc<Partition>), Refusal> {
+    let refusals = &context.connection.state.refusals;
+    let (key, steady) = ((topic_key, partition.index), || context.node.clock.monotonic());
+    let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
+    let sequence = header.filter(BatchHeader::has_producer_id).map(|header| (header.producer_id, header.base_sequence));
+    let overtaking = sequence.and_then(|_| refusals.lock().overtaking(key, sequence, steady));
+    if let Some(error) = overtaking.and_then(ResponseError::try_from_code) {
+        return Err(error.into());
+    }
+    let appended = append(context, topic, partition, admissions, acks, now).await;
+    appended.map_err(|refusal| {
+        let code = refusals.lock().code(key, sequence, refusal.code, steady());
+        let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, key.1, code));
+        Refusal { code, message, ..refusal }
+    })
+}
+
+/// Names the mirror that makes a partition refuse producers.
+fn mirror_message(context: &Context<'_>, topic: &TopicImage, index: i32, code: i16) -> Option<String> {
+    let rest = match ResponseError::try_from_code(code)? {
+        ResponseError::PolicyViolation => "It is read-only until the mirror is stopped.",
+        ResponseError::NotEnoughReplicas => "It takes records when the mirror has stopped.",
+        _ => return None,
+    };
+    let image = context.node.image();
+    image.mirrors.refuses_writes(topic.id, index)?;
+    let mirror = image.mirrors.topic(topic.id)?.mirror.as_deref()?;
+    Some(format!("The mirror {mirror} copies the topic {} from another cluster. {rest}", topic.name))
+}
+
+async fn append(
+    context: &Context<'_>,
+    topic: Result<&TopicImage, ResponseError>,
+    partition: ProducePartition,
+    admissions: &Admissions,
+    acks: i16,
+    now: Timestamp,
+) -> Result<(Appended, Arc<Partition>), Refusal> {
+    let topic = topic?;
+    if !topic.partitions.contains_key(&partition.index) {
+        return Err(ResponseError::UnknownTopicOrPartition.into());
+    }
+    let records = partition.records.unwrap_or_default();
+    check_produce(&records, context.version).map_err(|error| refusal_of_validation(&error, -1))?;
+    let origin = match admissions.get(&(topic.id, partition.index)) {
+        Some(admission) => admission.clone()?,
+        None if context.version < BATCHES => AppendOrigin::OldClient,
+        None => AppendOrigin::Client,
+    };
+    if !(-1..=1).contains(&acks) {
+        return Err(ResponseError::InvalidRequiredAcks.into());
+    }
+    if is_internal(&topic.name) && context.client_id != ADMIN_CLIENT {
+        return Err(ResponseError::InvalidTopicException.into());
+    }
+    let partition = hosted(context, topic.id, partition.index)?;
+    let refusal = match partition.append(records, origin, acks, now).await {
+        Ok(appended) => return Ok((appended, partition)),
+        Err(failure) => refusal_of(&failure, partition.log_start_offset()),
+    };
+    partition.count(Counted::FailedProduceRequests, (!EXPECTED.iter().any(|it| it.code() == refusal.code)).into());
+    Err(refusal)
+}
+
+fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> Refusal {
+    let error = match failure {
+        AppendFailure::Partition(PartitionError::Refused(milena_partition_core::Refusal::EarlierBatchExpected)) => {
+            let message = "The leader has changed, and expects an earlier batch of this producer first.";
+            return Refusal { message: Some(message.to_owned()), ..ResponseError::NotEnoughReplicas.into() };
+        }
+        AppendFailure::Partition(error) => return code_of(error).into(),
+        AppendFailure::Log(error) => error,
+    };
+    let code = match error {
+        AppendError::Validation(error) => return refusal_of_validation(error, log_start_offset),
+        AppendError::Producer(error) => {
+            let code = match error {
+                ProducerStateError::OutOfOrderSequence(_) => ResponseError::OutOfOrderSequenceNumber,
+                ProducerStateError::InvalidProducerEpoch(_) => ResponseError::InvalidProducerEpoch,
+                ProducerStateError::InvalidTxnState(_) => ResponseError::InvalidTxnState,
+                ProducerStateError::TransactionCoordinatorFenced(_) => ResponseError::TransactionCoordinatorFenced,
+            };
+            return Refusal { log_start_offset, ..code.into() };
+        }
+        AppendError::UnexpectedAppendOffset(_) => ResponseError::UnknownServerError,
+        AppendError::Disk(error) => {
+            tracing::error!(target: "kafka.server.ReplicaManager", "Error processing append operation: {error}");
+            ResponseError::KafkaStorageError
+        }
+        // The partition has said it, once.
+        AppendError::DiskFull(_) | AppendError::Corrupt(_) | AppendError::Offline => ResponseError::KafkaStorageError,
+    };
+    code.into()
+}
+
+/// Codes and texts of `LogValidator` and `ReplicaManager.appendToLocalLog`. Only what the append itself finds is
+/// answered with the log's start; an earlier refusal says -1.
+fn refusal_of_validation(error: &ValidationError, log_start_offset: i64) -> Refusal {
+    Refusal {
+        code: error.code(),
+        message: error.error_message(),
+        record_errors: error.record_errors().collect(),
+        log_start_offset: if error.answers_log_start_offset() { log_start_offset } else { -1 },
+    }
+}
+
+/// Waits for every acknowledgement, all under one deadline.
+async fn acknowledged(mut topics: Vec<TopicRows>, deadline: tokio::time::Instant) -> Vec<TopicRows> {
+    for row in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        let Outcome::Appended { appended, .. } = &mut row.outcome else { continue };
+        let Some(wait) = appended.wait.take() else { continue };
+        if let Err(error) = settle(wait, deadline).await {
+            row.outcome = Outcome::Refused(error.into());
+        }
+    }
+    topics
+}
+
+async fn settle(wait: AckWait, deadline: tokio::time::Instant) -> Result<(), ResponseError> {
+    match tokio::time::timeout_at(deadline, wait.done()).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(error)) => Err(code_of(&error)),
+        Err(_) => Err(ResponseError::RequestTimedOut),
+    }
+}
+
+/// Names the leader in the rows that this broker does not lead, or no longer. Returns where these leaders are.
+fn name_leaders(node: &Node, listener: &str, topics: &mut [TopicRows]) -> Vec<NodeEndpoint> {
+    let mut leaders = BTreeSet::new();
+    for topic in topics {
+        let Some(topic_id) = topic.known_id else { continue };
+        for row in &mut topic.partitions {
+            if refused(&row.outcome) == Some(ResponseError::NotLeaderOrFollower.code()) {
+                row.current_leader = current_leader(node, topic_id, row.index);
+                leaders.extend(row.current_leader.map(|(leader, _)| leader).filter(|leader| *leader != node.id));
+            }
+        }
+    }
+    if leaders.is_empty() {
+        return Vec::new();
+    }
+    let image = node.image();
+    let brokers = leaders.into_iter().filter_map(|id| advertised(node, listener, image.brokers.get(id)?, None));
+    let endpoint = |Endpoint { id, host, port, rack }| {
+        NodeEndpoint::default().with_node_id(id).with_host(host).with_port(port).with_rack(rack)
+    };
+    brokers.map(endpoint).collect()
+}
+
+fn answer(head: Head, node: &Node, listener: &str, mut topics: Vec<TopicRows>) -> ProduceResponse {
+    let endpoints = if head.version < CURRENT_LEADER { Vec::new() } else { name_leaders(node, listener, &mut topics) };
+    let responses = topics.into_iter().map(|topic| {
+        let rows = topic.partitions.into_iter().map(|row| answer_row(head.version, row)).collect();
+        let mut response = TopicProduceResponse::default().with_name(topic.name).with_partition_responses(rows);
+        if head.version >= TOPIC_IDS {
+            response.topic_id = topic.topic_id;
+        }
+        response
+    });
+    ProduceResponse::default().with_responses(responses.collect()).with_node_endpoints(endpoints)
+}
+
+fn answer_row(version: i16, row: Row) -> PartitionProduceResponse {
+    let response = PartitionProduceResponse::default().with_index(row.index);
+    let mut response = match row.outcome {
+        Outcome::Appended { appended: Appended { info, .. }, partition } => response
+            .with_base_offset(info.first_offset)
+            .with_log_append_time_ms(info.log_append_time)
+            .with_log_start_offset(partition.log_start_offset()),
+        Outcome::Refused(refusal) => {
+            let is_unknown = version < STORAGE_ERROR && refusal.code == ResponseError::KafkaStorageError.code();
+            let code = if is_unknown { ResponseError::NotLeaderOrFollower.code() } else { refusal.code };
+            let mut response = response
+                .with_error_code(code)
+                .with_base_offset(-1)
+                .with_log_append_time_ms(-1)
+                .with_log_start_offset(refusal.log_start_offset);
+            if version >= RECORD_ERRORS {
+                response.error_message = refusal.message.as_deref().map(text);
+                response.record_errors = refusal
+                    .record_errors
+                    .into_iter()
+                    .map(|(index, message)| {
+                        BatchIndexAndErrorMessage::default()
+                            .with_batch_index(index)
+                            .with_batch_index_error_message(Some(text(&message)))
+                    })
+                    .collect();
+            }
+            response
+        }
+    };
+    if version < 5 {
+        response.log_start_offset = -1;
+    }
+    if let Some((leader, epoch)) = row.current_leader {
+        response.current_leader = LeaderIdAndEpoch::default().with_leader_id(BrokerId(leader)).with_leader_epoch(epoch);
+    }
+    response
+}

@@ -1,0 +1,146 @@
+//! A node: its start and stop, its listeners, and the handlers of Kafka's requests.
+//!
+//! [`Broker::start`] builds the parts in order, and [`Broker::shutdown`] stops them. [`server`] reads frames from connections, and
+//! [`handlers`] answer them. The partitions are in `milena_replica`, and the metadata is in `milena_controller`.
+
+mod authorizer_log;
+pub mod bootstrap_records;
+mod client_metrics;
+pub mod coordinators;
+mod current_acls;
+mod dense_requests;
+pub mod descriptors;
+pub mod handlers;
+mod kafka_guard;
+mod kept_security;
+mod lifecycle;
+pub mod logging;
+mod metadata_updates;
+pub mod metrics;
+mod mirror_links;
+pub mod mirroring;
+pub mod node;
+mod quotas;
+pub mod registry;
+mod registry_topic;
+mod replaced_metadata;
+pub mod sasl;
+pub mod server;
+pub mod share;
+pub mod startup;
+mod streams_topics;
+mod successors;
+mod topic_settings;
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use milena_config::{ProcessRoles, ServerConfig};
+use milena_controller::Controller;
+use milena_replica::env;
+use milena_storage::disk::{Disk, OsDisk};
+use milena_storage::env::Env;
+use milena_storage::planted;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
+
+pub use startup::adoption::release;
+pub use startup::{StartError, StoppedNode};
+
+use node::Node;
+
+/// A running node: a broker, a controller, or both.
+#[derive(Debug)]
+pub struct Broker {
+    node: Arc<Node>,
+    stop: watch::Sender<bool>,
+    stop_following: watch::Sender<bool>,
+    server: JoinHandle<()>,
+    follower: JoinHandle<()>,
+    /// What the node does beside answering.
+    duties: JoinSet<()>,
+    addresses: Vec<std::net::SocketAddr>,
+    /// Keeps a separate metadata log dir locked.
+    _home: Arc<kafka_guard::Home>,
+}
+
+impl Broker {
+    /// Binds, locks and if need be formats the log dirs, joins the metadata quorum, opens the logs and serves.
+    ///
+    /// Must run within a multi-threaded tokio runtime. On an error nothing of the data has been changed beyond what a
+    /// next start would do anyway.
+    pub async fn start(config: ServerConfig) -> Result<Self, StartError> {
+        Self::start_on(config, planted::disk(Arc::new(OsDisk))).await
+    }
+
+    /// The same on another disk: one that fails when a test wants it to.
+    pub async fn start_on(config: ServerConfig, disk: Arc<dyn Disk>) -> Result<Self, StartError> {
+        Self::start_in(config, disk, env::system()).await
+    }
+
+    /// The same with other clocks and threads: those of a simulated node, whose runtime has one thread.
+    pub fn start_in(
+        config: ServerConfig,
+        disk: Arc<dyn Disk>,
+        env: Env,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Without the box, every crate that awaits this would compile the node's tasks again.
+        Box::pin(startup::start(config, disk, env))
+    }
+
+    /// The addresses that are listened on.
+    pub fn addresses(&self) -> &[std::net::SocketAddr] {
+        &self.addresses
+    }
+
+    /// The parts, for a caller that dispatches frames without a socket.
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    /// Waits for something that a broker cannot go on after: its controller failed, or its last log dir. Cancel-safe.
+    pub async fn failed(&self) -> String {
+        tokio::select! {
+            error = self.node.controller.failed() => error.to_string(),
+            reason = self.node.replicas.directories().lost() => reason,
+        }
+    }
+
+    /// Stops accepting, lets requests under way end, closes every log and marks the log dirs as cleanly shut down.
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.stop_in_order())
+    }
+
+    async fn stop_in_order(mut self) {
+        let ProcessRoles { broker, controller } = self.node.config.process_roles;
+        if broker {
+            tracing::info!(target: "kafka.server.BrokerServer", "[BrokerServer id={}] shutting down", self.node.id);
+            lifecycle::leave(&self.node).await;
+        }
+        self.stop.send_replace(true);
+        self.node.followers.end();
+        // A parked answer may outlive its client's patience; the logs are closed in order all the same.
+        let mut server = self.server;
+        if tokio::time::timeout(startup::DRAIN_TIMEOUT, &mut server).await.is_err() {
+            tracing::warn!(target: "kafka.server.BrokerServer", "some connections did not end in time");
+            server.abort();
+        }
+        while self.duties.join_next().await.is_some() {}
+        self.stop_following.send_replace(true);
+        let _ = self.follower.await;
+        // Nobody asks this broker any more. The active controller would wait for it with every change while the logs are closed.
+        self.node.controller.put_in_force(i64::MAX);
+        let (node, now) = (Arc::clone(&self.node), self.node.now());
+        let closed = env::spawn_blocking(move || node.replicas.close(node.broker_epoch, now));
+        if closed.await.is_err() {
+            tracing::error!(target: "kafka.log.LogManager", "not every log could be closed");
+        }
+        if controller {
+            tracing::info!(target: "kafka.server.ControllerServer", "[ControllerServer id={}] shutting down", self.node.id);
+        }
+        Controller::shutdown(&self.node.controller).await;
+        if broker {
+            tracing::info!(target: "kafka.server.BrokerServer", "[BrokerServer id={}] shut down completed", self.node.id);
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The broker's parts as its handlers see them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use kafka_protocol::ResponseError;
+use milena_config::ServerConfig;
+use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call};
+use milena_metadata::image::MetadataImage;
+use milena_metadata::quota::QuotaClient;
+use milena_metadata::topic_config::Layers;
+use milena_metrics::activity::{Certificate, SchemaRegistry};
+use milena_protocol::Offset;
+use milena_replica::brokers::Brokers;
+use milena_replica::fetch::convert::Conversions;
+use milena_replica::fetch::follower_sessions::FollowerSessions;
+use milena_replica::fetch::session::{FetchSessions, HiddenRoom};
+use milena_replica::node::ReplicaNode;
+use milena_replica::scrubbing::Scrubber;
+use milena_storage::LogConfig;
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::authorizer_log::AuthorizerLog;
+use crate::client_metrics::ClientMetrics;
+use crate::coordinators::Coordinators;
+use crate::dense_requests::DenseRequests;
+use crate::metrics::Counters;
+use crate::mirror_links::MirrorLinks;
+use crate::quotas::ClientQuotas;
+use crate::registry_topic::turns::Turns;
+use crate::sasl::Sasl;
+use crate::share::Shares;
+use crate::streams_topics::StreamsTopics;
+use crate::successors::Successors;
+
+/// How long an internal request to the controller may take.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Everything a request may need; one for the life of the process.
+pub struct Node {
+    /// The parts that background tasks get. A `Node` dereferences to them.
+    pub base: Arc<ReplicaNode>,
+    /// The configuration at the start.
+    pub config: ServerConfig,
+    /// The listeners that use SASL.
+    pub sasl: Sasl,
+    /// Groups, offsets and transactions whose partitions this broker leads.
+    pub coordinators: Coordinators,
+    /// Fetch sessions of all connections.
+    pub fetch_sessions: Mutex<FetchSessions>,
+    /// The memory for consumers without a session.
+    pub hidden_room: HiddenRoom,
+    /// The sessions and windows of share groups.
+    pub shares: Arc<Shares>,
+    /// The internal topics of streams groups that are being created.
+    pub(crate) streams_topics: Mutex<StreamsTopics>,
+    /// What followers wait for.
+    pub followers: FollowerSessions,
+    /// Tells whether this broker still leads a partition.
+    pub(crate) successors: Successors,
+    /// Whether the ACLs are at least as new as this process.
+    pub(crate) has_current_acls: Arc<AtomicBool>,
+    /// The log of denied and allowed operations.
+    pub(crate) authorizer_log: AuthorizerLog,
+    /// What users, client ids and addresses have used of their quotas.
+    pub(crate) quotas: ClientQuotas,
+    /// Subscriptions to the metrics of clients.
+    pub(crate) client_metrics: ArcSwap<ClientMetrics>,
+    /// Conversions for consumers that know no batches.
+    pub fetch_conversions: Conversions,
+    /// The memory of requests with very short rows.
+    pub(crate) dense_requests: DenseRequests,
+    /// What requests and connections count.
+    pub counters: Arc<Counters>,
+    /// The other brokers.
+    pub brokers: Arc<Brokers>,
+    /// Compares and heals replicas.
+    pub scrubber: Arc<Scrubber>,
+    /// The mirrors that run here.
+    pub(crate) mirrors: MirrorLinks,
+    /// The brokers that wait to append to the schema registry's topic, if this broker leads it.
+    pub(crate) registry_turns: Mutex<Turns>,
+    /// What the schema registry of this broker reports. `None` without a registry.
+    pub schema_registry: Mutex<Option<SchemaRegistry>>,
+    /// The second in which a failed automatic topic creation was last logged.
+    pub last_complaint: AtomicI64,
+}
+
+impl std::ops::Deref for Node {
+    type Target = ReplicaNode;
+
+    fn deref(&self) -> &ReplicaNode {
+        &self.base
+    }
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Node").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl Node {
+    /// Whether groups of the consumer protocol (KIP-848) are served: the configuration and `group.version` both say so.
+    pub fn is_consumer_protocol_enabled(&self) -> bool {
+        self.settings().is_consumer_protocol_enabled && self.image().features.consumer_protocol_enabled()
+    }
+
+    /// UNSUPPORTED_VERSION unless `share.version` allows share groups.
+    pub(crate) fn check_share_groups(&self) -> Result<(), ResponseError> {
+        self.image().features.share_groups_enabled().then_some(()).ok_or(ResponseError::UnsupportedVersion)
+    }
+
+    /// UNSUPPORTED_VERSION unless the configuration and `streams.version` both allow streams groups.
+    pub(crate) fn check_streams_groups(&self) -> Result<(), ResponseError> {
+        let is_enabled = self.settings().is_streams_protocol_enabled && self.image().features.streams_groups_enabled();
+        is_enabled.then_some(()).ok_or(ResponseError::UnsupportedVersion)
+    }
+
+    /// What lies below a topic's own configuration.
+    pub fn layers<'a>(&'a self, image: &'a MetadataImage) -> Layers<'a> {
+        Layers {
+            dynamic_broker: image.configs.broker(self.id),
+            dynamic_default: image.configs.default_broker(),
+            static_config: &self.config.static_config,
+        }
+    }
+
+    /// What acts on a topic's logs.
+    pub fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
+        milena_config::log_config(image.configs.topic(topic), &self.settings().log)
+    }
+
+    /// Whether this is the topic of a schema registry that this node or any registered broker names.
+    pub fn protects_topic(&self, topic: &str) -> bool {
+        self.config.named_schema_topic() == Some(topic) || crate::registry_topic::is_registered(&self.image(), topic)
+    }
+
+    /// A topic's `min.insync.replicas`.
+    pub fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize {
+        crate::topic_settings::min_in_sync(&self.live, image, topic).max(1) as usize
+    }
+
+    /// The high watermark of a partition, if this broker leads it.
+    pub fn led_high_watermark(&self, topic_id: Uuid, index: i32) -> Option<Offset> {
+        let partition = self.replicas.get(topic_id, index).ok()?;
+        partition.leader_epoch().map(|_| partition.high_watermark())
+    }
+
+    /// The certificate of each listener with TLS.
+    pub fn certificates(&self) -> Vec<Certificate> {
+        let listeners = self.config.listeners.iter().chain(&self.config.controller_listeners);
+        let certificates = listeners.filter_map(|listener| {
+            let times = self.config.tls.get(&listener.name)?.tls.configs().ok()?.validity()?;
+            Some(Certificate {
+                listener: listener.name.clone(),
+                expires_ms: times.end * 1000,
+                issued_ms: times.start * 1000,
+            })
+        });
+        certificates.collect()
+    }
+
+    /// Clients ask thousands of times a second for a topic that cannot be: one line a second is enough.
+    fn complain(&self, topic: &AutoCreatedTopic) {
+        let now = self.clock.monotonic().as_secs() as i64;
+        if self.last_complaint.swap(now, Ordering::Relaxed) < now {
+            let message = topic.error_message.as_deref().unwrap_or_default();
+            tracing::warn!(
+                target: "kafka.server.DefaultAutoTopicCreationManager",
+                "Auto topic creation failed for {} with error {}: {message}",
+                topic.name,
+                topic.error_code
+            );
+        }
+    }
+
+    /// Creates topics that somebody asked for; internal ones with their own configuration. They count against the quota of `payer`.
+    /// The topic of the schema registry is created apart, and has no row in the result. Nor has a name that a mirror copies.
+    pub async fn create_topics_automatically(
+        &self,
+        mut names: Vec<String>,
+        payer: Option<QuotaClient>,
+    ) -> Vec<AutoCreatedTopic> {
+        let image = self.image();
+        names.retain(|name| {
+            let Err(reason) = self.mirrors.check_name_is_free(&image, name) else { return true };
+            let (topic_id, error_code) = (Uuid::nil(), ResponseError::PolicyViolation.code());
+            self.complain(&AutoCreatedTopic {
+                name: name.as_str().into(),
+                topic_id,
+                error_code,
+                error_message: Some(reason),
+            });
+            false
+        });
+        drop(image);
+        if names.is_empty() {
+            return Vec::new();
+        }
+        if let Some(name) = names.iter().find(|name| self.protects_topic(name)).cloned() {
+            names.retain(|other| *other != name);
+            if let Err(reason) = Box::pin(crate::registry_topic::create(self, &name)).await {
+                let (topic_id, error_code) = (Uuid::nil(), ResponseError::UnknownServerError.code());
+                self.complain(&AutoCreatedTopic {
+                    name: name.into(),
+                    topic_id,
+                    error_code,
+                    error_message: Some(reason),
+                });
+            }
+        }
+
+        let names = names.into_iter().map(Arc::from).collect();
+        let wanted = AutoCreateTopics::new(names, &self.config.static_config);
+        match self.submit(Call::from(wanted).charged_to(payer), CONTROLLER_TIMEOUT).await {
+            Ok(topics) => {
+                topics.iter().filter(|topic| topic.error_code != 0).for_each(|topic| self.complain(topic));
+                topics
+            }
+            Err(error) => {
+                tracing::warn!(target: "kafka.server.DefaultAutoTopicCreationManager", "Auto topic creation failed: {error}");
+                Vec::new()
+            }
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! The topic of the schema registry, as the registry of any broker uses it.
+//!
+//! A registry [`read`]s to the end, decides, and [`append`]s on the condition that the log still ends there. Each call goes to the
+//! leader of partition 0, so this broker needs no replica. Call them on the broker's runtime. All are cancel-safe, except that
+//! a cancelled append may still be committed.
+//!
+//! This module does not know what the records mean, and runs no task.
+
+mod api;
+mod batches;
+pub(crate) mod leader;
+
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use milena_metadata::acl::{AclOperation, ResourceType};
+use milena_metadata::authorizer::Action;
+use milena_metadata::decide::OFFSETS_TOPIC;
+use milena_metadata::image::MetadataImage;
+use milena_protocol::principal::Principal;
+use milena_protocol::records::BatchBuilder;
+use milena_protocol::{Codec, Level, errors};
+use milena_replica::brokers::SCHEMA_LOG;
+use tokio::time::sleep;
+
+pub use crate::registry_topic::complete as complete_topic;
+use crate::{node::Node, registry_topic};
+use api::{Answer, Question};
+pub use api::{Failure, Position};
+pub use batches::{Batches, Replayed};
+
+/// Time limit for every request other than an append.
+const TIMEOUT: Duration = Duration::from_secs(6);
+/// Time limit for an append.
+const APPEND_TIMEOUT: Duration = leader::COMMIT_TIMEOUT.saturating_add(TIMEOUT);
+
+/// The result of a read.
+#[derive(Debug)]
+pub enum Read {
+    /// The topic does not exist.
+    NoTopic,
+    /// The log no longer has what was read before: the topic was recreated, or has lost records.
+    Diverged,
+    /// The next committed batches, which may be none.
+    Batches(Batches),
+}
+
+/// The result of an append that the leader did not refuse.
+#[derive(Debug)]
+pub enum Appended {
+    /// The records are committed, and end here.
+    Committed(Position),
+    /// Nothing was appended: the log ends elsewhere, or another broker has its turn.
+    Conflict,
+    /// The records may or may not be committed, for this reason.
+    Unknown(String),
+    /// Nothing was appended, because the topic does not take a batch of this size. The text has the cure.
+    TooLarge(String),
+}
+
+/// A user of the registry.
+#[derive(Debug)]
+pub struct Caller {
+    /// Its identity.
+    pub principal: Principal,
+    /// Its address.
+    pub host: IpAddr,
+}
+
+/// Reads the batches after `from`, or the first ones. An answer that is at the end has all that was committed before this call.
+pub async fn read(node: &Node, from: Option<Position>) -> Result<Read, Failure> {
+    let name = node.config.schema_topic();
+    if node.image().topics.by_name(name).is_none() {
+        // Another broker may just have created it. The answer to any operation waits for the controller's newest metadata.
+        let nothing = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
+        let submitted = Box::pin(node.submit((0, nothing), TIMEOUT)).await;
+        submitted
+            .map_err(|error| Failure::passing(format!("the controller answers {}", errors::name(error.code()))))?;
+    }
+    let Some(topic_id) = node.image().topics.by_name(name).map(|topic| topic.id.as_u128()) else {
+        return Ok(Read::NoTopic);
+    };
+    if from.is_some_and(|from| from.topic_id != topic_id) {
+        return Ok(Read::Diverged);
+    }
+
+    match ask(node, || leader_of(node), Question::Read { topic_id, from }, &[], TIMEOUT).await? {
+        (Answer::Read(span), bytes) => Ok(Read::Batches(Batches { span, bytes })),
+        (Answer::Diverged, _) => Ok(Read::Diverged),
+        (other, _) => Err(other.into_failure()),
+    }
+}
+
+/// Appends keys and values as one batch with `acks=all`, if the log ends `at` this position. After a conflict the leader keeps
+/// this broker's place among the writers for `patience`.
+///
+/// # Errors
+/// Nothing was appended.
+pub async fn append(
+    node: &Node,
+    at: Position,
+    records: &[(Vec<u8>, Option<Vec<u8>>)],
+    patience: Duration,
+) -> Result<Appended, Failure> {
+    leader_of(node)?;
+    let (name, now) = (node.config.schema_topic(), node.now());
+    let build = |mut batch: BatchBuilder| {
+        for (key, value) in records {
+            batch.append(now, Some(key.as_slice()), value.as_deref(), []);
+        }
+        batch.build().map_err(|error| Failure::lasting(error.to_string()))
+    };
+    // A record escapes its schema, which can double its size. Every client can read gzip.
+    let limit = node.log_config(&node.image(), name).max_message_bytes as usize;
+    let mut batch = build(BatchBuilder::new())?;
+    if batch.len() > limit {
+        batch = build(BatchBuilder::new().compression(Codec::Gzip, Level::DEFAULT))?;
+    }
+    if batch.len() > limit {
+        let cure = format!("Raise max.message.bytes of the topic {name}, which is {limit}");
+        return Ok(Appended::TooLarge(format!("The change has {} bytes in the topic. {cure}.", batch.len())));
+    }
+
+    let question = Question::Append { at, broker: node.id, patience_ms: patience.as_millis() as u64 };
+    match ask(node, || leader_of(node), question, &batch, APPEND_TIMEOUT).await {
+        Ok((Answer::Committed(end), _)) => Ok(Appended::Committed(end)),
+        Ok((Answer::Conflict, _)) => Ok(Appended::Conflict),
+        Ok((Answer::Unknown(reason), _)) => Ok(Appended::Unknown(reason)),
+        Ok((other, _)) => Err(other.into_failure()),
+        Err(failure) if failure.may_pass => Ok(Appended::Unknown(failure.message)),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Creates the topic unless it exists.
+pub async fn create_topic(node: &Node) -> Result<(), Failure> {
+    node.mirrors.check_name_is_free(&node.image(), node.config.schema_topic()).map_err(Failure::lasting)?;
+    let created = Box::pin(registry_topic::create(node, node.config.schema_topic())).await;
+    created.map_err(|reason| Failure::passing(format!("the topic cannot be created: {reason}")))
+}
+
+/// Why the topic could lose schemas, and how to fix that. `None` if the topic is suitable or does not exist.
+pub fn unfitness(node: &Node) -> Option<String> {
+    let (image, name) = (node.image(), node.config.schema_topic());
+    let partitions = image.topics.by_name(name)?.partition_count();
+    if partitions != 1 {
+        return Some(format!(
+            "the topic {name} has {partitions} partitions, and only the first one is read. Copy the schemas into a topic \
+             with one partition, and name that in schema.registry.topic"
+        ));
+    }
+    node.log_config(&image, name).cleanup_policy.delete.then(|| {
+        format!(
+            "the cleanup.policy of the topic {name} deletes old schemas. Run milena configs --alter --topic {name} \
+             --add-config cleanup.policy=compact"
+        )
+    })
+}
+
+/// Which other writer the topic has: a mirror, or a registry in `schema.registry.group.id`. `None` if it has none.
+pub async fn other_writer(node: &Node) -> Result<Option<String>, Failure> {
+    let (image, name, group) = (node.image(), node.config.schema_topic(), node.config.schema_group());
+    if image.topics.by_name(name).is_some_and(|topic| image.mirrors.refuses_writes(topic.id, 0).is_some()) {
+        return Ok(Some(format!("the topic {name} is mirrored from another cluster. Stop its mirror to write here")));
+    }
+    if image.topics.by_name(OFFSETS_TOPIC).is_none() {
+        return Ok(None);
+    }
+
+    let coordinator = || {
+        let coordinator = node.coordinators.groups.coordinator_of(group);
+        coordinator.ok_or_else(|| Failure::passing("the group has no coordinator"))
+    };
+    let failure = match ask(node, coordinator, Question::Members { group: group.to_owned() }, &[], TIMEOUT).await {
+        Ok((Answer::Members(0), _)) => return Ok(None),
+        Ok((Answer::Members(_), _)) => {
+            return Ok(Some(format!("another registry runs in the group {group}. Stop it to write here")));
+        }
+        Ok((other, _)) => other.into_failure(),
+        Err(failure) => failure,
+    };
+    let message = format!("it is unknown whether another registry runs in the group {group}: {}", failure.message);
+    Err(Failure { message, may_pass: failure.may_pass })
+}
+
+impl Caller {
+    /// Decides about a resource that a request names, and logs the decision.
+    pub fn may(&self, node: &Node, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
+        let Some(authorizer) = &node.config.authorizer else { return true };
+        let (image, action) = (node.image(), self.action(operation, resource_type));
+        let rule = authorizer.decide(&image, action, name);
+        node.authorizer_log.write(&*node.clock, "SchemaRegistry", action, name, rule);
+        rule.allows()
+    }
+
+    /// Decides without a log line, to filter a list.
+    pub fn may_describe(&self, node: &Node, image: &MetadataImage, topic: &str) -> bool {
+        let action = self.action(AclOperation::Describe, ResourceType::Topic);
+        node.config.authorizer.as_ref().is_none_or(|authorizer| authorizer.decide(image, action, topic).allows())
+    }
+
+    fn action(&self, operation: AclOperation, resource_type: ResourceType) -> Action<'_> {
+        Action { principal: &self.principal, host: self.host, operation, resource_type }
+    }
+}
+
+fn leader_of(node: &Node) -> Result<i32, Failure> {
+    let (image, name) = (node.image(), node.config.schema_topic());
+    let leader = image.topics.partition(name, 0).filter(|partition| partition.has_leader()).map(|it| it.leader);
+    leader.ok_or_else(|| Failure::passing(format!("the partition {name}-0 has no leader")))
+}
+
+/// Asks the broker that `find` returns. Gives up when `find` returns another broker, because a broker that hangs never answers.
+async fn ask(
+    node: &Node,
+    find: impl Fn() -> Result<i32, Failure> + Send + Sync,
+    question: Question,
+    payload: &[u8],
+    timeout: Duration,
+) -> Result<(Answer, Bytes), Failure> {
+    let mut changes = node.replicas.changes();
+    let broker = find()?;
+    let asked = async {
+        if broker == node.id {
+            Ok(Box::pin(leader::answer(node, question, payload)).await)
+        } else {
+            Box::pin(ask_other(node, broker, &api::encode(&question, payload))).await
+        }
+    };
+    let is_replaced = |_: &i64| find().ok() != Some(broker);
+    tokio::select! {
+        biased;
+        answer = asked => answer,
+        _ = changes.wait_for(is_replaced) => Err(Failure::passing(format!("broker {broker} no longer leads"))),
+        () = sleep(timeout) => Err(Failure::passing(format!("broker {broker} does not answer"))),
+    }
+}
+
+async fn ask_other(node: &Node, broker: i32, body: &[u8]) -> Result<(Answer, Bytes), Failure> {
+    let mut answer = node.brokers.ask(broker, SCHEMA_LOG, 0, body).await.map_err(|error| {
+        Failure::passing(match error.kind() {
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => format!(
+                "broker {broker} closes the connection. If it runs a release without a schema registry, upgrade it"
+            ),
+            _ => format!("broker {broker} cannot be reached: {error}"),
+        })
+    })?;
+    let code = answer.try_get_i16().unwrap_or(-1);
+    if code != 0 {
+        return Err(Failure::lasting(format!("broker {broker} answers {}", errors::name(code))));
+    }
+    let (head, payload) = api::decode(&answer).ok_or_else(|| Failure::lasting("an answer is malformed"))?;
+    Ok((head, answer.slice_ref(payload)))
+}

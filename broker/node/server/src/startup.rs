@@ -1,0 +1,475 @@
+//! Starting: the parts in order, each with what the ones before made.
+//!
+//! Ports are bound first, so that a port in use leaves every directory untouched; connections are accepted last, when
+//! this broker leads what the metadata says.
+
+pub mod adoption;
+mod check;
+mod error;
+mod log_dirs;
+mod meeting;
+mod quorum;
+mod registration;
+mod security;
+mod stopped;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::time::Duration;
+
+use milena_config::jvm::ONLY_IPV4;
+use milena_config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter, stored_listeners};
+use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
+use milena_net::Connector;
+use milena_net::listener::SocketOptions;
+use milena_object_store::Store;
+use milena_replica::brokers::Brokers;
+use milena_replica::departed::Departed;
+use milena_replica::fetch::convert::Conversions;
+use milena_replica::fetch::follower_sessions::FollowerSessions;
+use milena_replica::fetch::replication_quota::ReplicationQuotas;
+use milena_replica::fetch::session::{FetchSessions, HiddenRoom};
+use milena_replica::maintenance::reports;
+use milena_replica::metrics::LogCleanerMetrics;
+use milena_replica::node::ReplicaNode;
+use milena_replica::replica::Replicas;
+use milena_replica::replica::directories::Directories;
+use milena_replica::replica::hanging;
+use milena_replica::replica::host::Host;
+use milena_replica::scrubbing::{self, Scrubber};
+use milena_replica::store_access::Remote;
+use milena_replica::{replication, tiering};
+use milena_storage::Descriptors;
+use milena_storage::disk::Disk;
+use milena_storage::env::Env;
+use milena_storage::log_dir::MetaProperties;
+use milena_storage::planted::{self, Bug};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+pub use check::{check, check_security};
+pub use error::StartError;
+use meeting::Presence;
+use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};
+pub use stopped::StoppedNode;
+
+use crate::authorizer_log::AuthorizerLog;
+use crate::client_metrics::ClientMetrics;
+use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
+use crate::kafka_guard::Home;
+use crate::lifecycle::keep_alive;
+use crate::logging::lifecycle;
+use crate::metrics::Counters;
+use crate::node::Node;
+use crate::quotas::{ClientQuotas, rate::Windows};
+use crate::replaced_metadata::{self, Paused};
+use crate::sasl::Sasl;
+use crate::server::{self, BoundListener};
+use crate::share::Shares;
+use crate::successors::Successors;
+use crate::topic_settings::LiveTopicSettings;
+use crate::{Broker, descriptors, kept_security, metadata_updates, mirroring};
+
+/// The broker epoch of a node that is only a controller.
+const NO_BROKER: i64 = -1;
+/// How long requests under way may take to end at a shutdown.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the start waits for syncs that a crash left to do.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes of sealed segments' indexes that stay in memory.
+const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
+
+pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
+    adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
+    if let Some(source) = adoption::source_at_start(&config, &*disk)?
+        && !crate::bootstrap_records::unpack_snapshot(&*disk, &config.metadata_log_dir)?
+    {
+        let dir = config.metadata_log_dir.display().to_string();
+        Box::pin(adoption::adopt(config.clone(), source, &disk, &env))
+            .await
+            .map_err(|reason| StartError::Adoption { dir, reason })?;
+    }
+    Box::pin(adoption::await_adoption_by_others(&config, &*disk)).await?;
+    let sasl = security::load(&mut config, &*disk)?;
+    let to_brokers = security::to_brokers(&config)?;
+    if config.is_one_of_several() {
+        security::warn_of_own_certificates(&config);
+    }
+    let store = config.remote.as_ref().map(|remote| milena_object_store::open(&remote.location)).transpose()?;
+    let mut listeners = bind(&config)?;
+    let shares = descriptors::shares();
+    let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
+    let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
+    let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
+    let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env)?);
+
+    let own_disk = directories.get(metadata_log_dir(&config)).id;
+    let presence = match found.meeting {
+        Some(meeting) => Some(meeting.attend(&mut config, &listeners, own_disk, found.cluster_id.clone()).await?),
+        None => None,
+    };
+    let mut of_quorum = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &*disk)?;
+    let of_controller = security::of_controller(&mut of_quorum, &config, &sasl)?;
+    of_quorum.has_lost_log = found.has_lost_metadata;
+    if let Some(presence) = &presence {
+        presence.describe(&mut of_quorum);
+    }
+
+    let (stop, stopped) = watch::channel(false);
+    let mut duties = JoinSet::new();
+    let opened = Opened { config, disk: Arc::clone(&disk), directories, env, store };
+    let joined = opened.join(&of_quorum, presence.as_ref(), &listeners, &mut duties, &stopped).await?;
+    let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
+    let node = opened.into_node(&joined, sasl, to_brokers)?;
+
+    let home = Arc::new(Home::new(&disk, &node.config.metadata_log_dir, found.separate_home));
+    if joined.changes.start().is_guarded {
+        home.guard(&node);
+    }
+
+    let (stop_following, following_stopped) = watch::channel(false);
+    let updates = metadata_updates::apply_all(
+        Arc::clone(&node),
+        Arc::clone(&disk),
+        Arc::clone(&home),
+        joined.changes,
+        following_stopped,
+    );
+    let follower = tokio::spawn(updates);
+    begin_duties(&node, disk, &mut duties, &stopped).await?;
+    if let Some(remote) = node.replicas.host().remote.get() {
+        duties.spawn(tiering::run(Arc::clone(&node.scrubber), Arc::clone(remote), is_replaced, stopped.clone()));
+    }
+
+    let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
+    listeners.extend(of_controller);
+    Ok(Broker {
+        server: tokio::spawn(server::serve(Arc::clone(&node), listeners, shares.connections, stopped)),
+        duties,
+        follower,
+        node,
+        stop,
+        stop_following,
+        addresses,
+        _home: home,
+    })
+}
+
+/// A node whose log dirs are locked.
+struct Opened {
+    config: ServerConfig,
+    disk: Arc<dyn Disk>,
+    directories: Arc<Directories>,
+    env: Env,
+    store: Option<Arc<dyn Store>>,
+}
+
+/// What a node has once it belongs to its cluster.
+struct Joined {
+    controller: Controller,
+    cluster_id: String,
+    broker_epoch: i64,
+    /// They begin at the broker's registration, or later.
+    changes: Changes,
+}
+
+impl Opened {
+    /// Starts the controller, and registers the broker.
+    async fn join(
+        &self,
+        of_quorum: &ControllerConfig,
+        presence: Option<&Arc<Presence>>,
+        listeners: &[BoundListener],
+        duties: &mut JoinSet<()>,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<Joined, StartError> {
+        let Self { config, disk, directories, env, .. } = self;
+        let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
+        let usable = directories.iter().filter(|directory| !directory.health.is_offline());
+        let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
+
+        let (controller, cluster_id, broker_epoch) = loop {
+            let controller = Controller::start(of_quorum.clone(), Arc::clone(disk), env.clone()).await?;
+            if let Some(presence) = presence {
+                duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
+            }
+            let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
+            directories.learn_cluster_id(&cluster_id)?;
+            if !is_broker {
+                break (controller, cluster_id, NO_BROKER);
+            }
+
+            let is_replaced = of_quorum.has_lost_log || replaced_metadata::is_noted(&**disk, home)?;
+            let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced);
+            let registering = register(config, &controller, &cluster_id, &directory_ids, previous_epoch, listeners);
+            if let Some(broker_epoch) = unless_contradicted(&controller, registering).await? {
+                lifecycle::registered(config.node_id, broker_epoch);
+                break (controller, cluster_id, broker_epoch);
+            }
+            duties.shutdown().await;
+            give_up_metadata(&controller, &**disk, home).await?;
+        };
+        crate::kafka_guard::remove_file(&**disk, &home.join(log_dirs::LOST))?;
+        if let Some(presence) = presence {
+            presence.conclude(&controller, of_quorum.directory_id).await?;
+        }
+
+        let mut changes = controller.changes();
+        // The controller may be elsewhere: logs are opened with the metadata as it was at the registration, or newer.
+        while changes.start().offset < broker_epoch && !planted::is(Bug::ActBeforeRegistration) {
+            let change = unless_refused(&controller, changes.next()).await?;
+            change.ok_or_else(|| StartError::Registration("the controller has stopped".to_owned()))?;
+        }
+        if is_broker {
+            lifecycle::caught_up(config.node_id);
+        }
+        Ok(Joined { controller, cluster_id, broker_epoch, changes })
+    }
+
+    /// Opens the logs, and makes the parts that handlers use.
+    fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
+        let Self { config, disk, directories, env, store } = self;
+        let (controller, broker_epoch) = (joined.controller.clone(), joined.broker_epoch);
+        let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
+        let live = Arc::new(LiveConfig::new(&config));
+        let image = joined.changes.start();
+        if let Some(reason) = stored_listeners::opened(&config, &image) {
+            return Err(StartError::OtherListeners(reason));
+        }
+        if let Some(warning) = stored_listeners::closed(&config, &image) {
+            tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
+        }
+        live.on_image(&image);
+        kept_security::update(&*disk, &config, &image);
+        // Not earlier: the metadata may name newer stores than the file.
+        if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
+            security::check_reaches_brokers(&config, &sasl)?;
+        }
+        if is_broker
+            && store.is_none()
+            && let Some(topic) = image.topics.iter().find(|topic| image.is_tiered(&topic.name))
+        {
+            return Err(StartError::NoStore(topic.name.to_string()));
+        }
+        if image.cordons_log_dirs() {
+            directories.cordon(&live.settings().cordoned_log_dirs);
+        }
+
+        let is_replaced = replaced_metadata::is_noted(&*disk, home)?;
+        let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, home, &image)?));
+        let now = env.clock.now();
+        let replicas = {
+            let (directories, clock) = (Arc::clone(&directories), Arc::clone(&env.clock));
+            let host = Host::new(config.node_id, broker_epoch, directories.shared(), clock, image);
+            if let Some((store, remote)) = store.zip(config.remote.as_ref()) {
+                let cache = (Arc::clone(&disk), directories.path(0).to_owned(), descriptors::shares().files / 4);
+                host.remote.get_or_init(|| {
+                    Remote::new(store, remote, &joined.cluster_id, Arc::clone(&live), Arc::clone(&env.clock), cache)
+                });
+            }
+            Arc::new(milena_replica::env::blocking(|| Replicas::open(host, settings, directories, now)))
+        };
+        if is_replaced && replicas.doubt_all_logs() {
+            replaced_metadata::forget(&*disk, home)?;
+        }
+
+        let fetch_sessions =
+            FetchSessions::new(config.settings.max_incremental_fetch_session_cache_slots.max(0) as usize, env.seed);
+        let replication_quotas = ReplicationQuotas::new(
+            config.node_id,
+            config.settings.replication_quota_window_num.max(1) as usize,
+            Duration::from_secs(config.settings.replication_quota_window_size_seconds.max(1) as u64),
+            &replicas.image(),
+        );
+        let quotas = ClientQuotas::new(Windows::of(&config.settings), &replicas.image().client_quotas);
+        let client_metrics = Arc::new(ClientMetrics::new(&replicas.image().configs)).into();
+        let producer_ids = ProducerIds::new(controller.clone(), &replicas, broker_epoch);
+        let brokers =
+            Brokers::new(config.node_id, &joined.cluster_id, &config.inter_broker_listener_name, to_brokers, &replicas);
+        let coordinators = Coordinators::new(
+            &replicas,
+            &live,
+            &env,
+            producer_ids,
+            Arc::clone(&brokers),
+            &controller,
+            &config.static_config,
+        );
+        let successors = Successors::new(&replicas, &brokers, &controller, &live);
+        let base = Arc::new(ReplicaNode {
+            id: config.node_id,
+            broker_epoch,
+            cluster_id: joined.cluster_id.clone(),
+            quorum: config.quorum.clone(),
+            remote: config.remote.clone(),
+            live,
+            controller,
+            replicas,
+            departed: Departed::default(),
+            replication_quotas,
+            log_cleaner_metrics: LogCleanerMetrics::default(),
+            clock: Arc::clone(&env.clock),
+        });
+        let shares = Shares::new(&base, &coordinators.share_states, &brokers, config.authorizer.is_some());
+        Ok(Arc::new(Node {
+            scrubber: Scrubber::new(&base, &brokers),
+            base,
+            config,
+            sasl,
+            coordinators,
+            fetch_sessions: Mutex::new(fetch_sessions),
+            hidden_room: HiddenRoom::default(),
+            shares,
+            followers: FollowerSessions::default(),
+            successors,
+            has_current_acls: Arc::new(is_broker.into()),
+            authorizer_log: AuthorizerLog::default(),
+            quotas,
+            client_metrics,
+            fetch_conversions: Conversions::default(),
+            dense_requests: crate::dense_requests::DenseRequests::default(),
+            counters: Counters::new(&env.clock),
+            brokers,
+            streams_topics: Default::default(),
+            mirrors: Default::default(),
+            registry_turns: Mutex::default(),
+            schema_registry: Mutex::default(),
+            last_complaint: AtomicI64::new(-1),
+        }))
+    }
+}
+
+/// Starts what a node does beside answering. A broker leads its partitions when this returns.
+async fn begin_duties(
+    node: &Arc<Node>,
+    disk: Arc<dyn Disk>,
+    duties: &mut JoinSet<()>,
+    stopped: &watch::Receiver<bool>,
+) -> Result<(), StartError> {
+    if node.config.process_roles.broker {
+        node.coordinators.run(&node.controller, stopped);
+        duties.spawn(Arc::clone(&node.shares).run(stopped.clone()));
+        duties.spawn(replication::run(Arc::clone(&node.base), Arc::clone(&node.brokers), stopped.clone()));
+        unfence(node).await?;
+        duties.spawn(hanging::watch(Arc::clone(&node.replicas), node.config.quorum.session_timeout, stopped.clone()));
+        duties.spawn(keep_alive(Arc::clone(&node.base), stopped.clone()));
+        // A sync that takes longer than this must not keep the other partitions from their clients.
+        let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
+        let image = node.image();
+        let has_topic = |topic: &str| image.topics.by_name(topic).is_some();
+        warn_of_missing_brokers(&node.config, image.brokers.alive().count(), has_topic);
+        duties.spawn(milena_replica::maintenance::run(Arc::clone(&node.base), disk, stopped.clone()));
+        duties.spawn(reports::report(Arc::clone(&node.base), stopped.clone()));
+        duties.spawn(scrubbing::run(Arc::clone(&node.scrubber), stopped.clone()));
+        duties.spawn(mirroring::run(Arc::clone(node), stopped.clone()));
+    } else if node.config.authorizer.is_some() {
+        duties.spawn(crate::current_acls::catch_up(
+            Arc::clone(&node.base),
+            Arc::clone(&node.has_current_acls),
+            stopped.clone(),
+        ));
+    }
+    Ok(())
+}
+
+/// The names and addresses that a listener binds.
+fn hosts(bind: &Bind) -> Vec<String> {
+    match bind {
+        Bind::Wildcard => vec![String::new()],
+        Bind::Loopback => vec!["127.0.0.1".to_owned(), "::1".to_owned()],
+        Bind::Host(host) => vec![host.clone()],
+    }
+}
+
+/// As [`hosts`], under the options of the JVM.
+fn bound_hosts(config: &ServerConfig, bind: &Bind) -> Vec<String> {
+    match bind {
+        Bind::Wildcard if config.jvm.is_true(ONLY_IPV4) => vec!["0.0.0.0".to_owned()],
+        _ => hosts(bind),
+    }
+}
+
+fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
+    let settings = &config.settings;
+    let options = SocketOptions {
+        send_buffer_bytes: settings.socket_send_buffer_bytes,
+        receive_buffer_bytes: settings.socket_receive_buffer_bytes,
+        backlog: settings.socket_listen_backlog_size,
+    };
+    let bound = config.listeners.iter().map(|listener| {
+        let hosts = bound_hosts(config, &listener.bind);
+        let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
+        BoundListener::bind(&listener.name, &hosts, listener.port, options).map_err(StartError::from)
+    });
+    bound.collect()
+}
+
+/// The number of the log dir whose id the controller takes: the one with the metadata log, or else the first.
+fn metadata_log_dir(config: &ServerConfig) -> usize {
+    config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir).unwrap_or(0)
+}
+
+/// What the controller must know.
+fn describe_quorum(
+    config: &ServerConfig,
+    cluster_id: Option<String>,
+    first_log_dir: Uuid,
+    home_meta: Option<&MetaProperties>,
+    disk: &dyn Disk,
+) -> Result<ControllerConfig, StartError> {
+    let log_dir = metadata_log_dir(config);
+    // A separate metadata log dir has the voter's id if it was formatted for a dynamic quorum.
+    let of_voter = home_meta.filter(|meta| meta.other.contains_key(INITIAL_CONTROLLERS));
+    let directory_id = of_voter.and_then(|meta| meta.directory_id).unwrap_or(first_log_dir);
+    let mut controller =
+        ControllerConfig::new(config.node_id, directory_id, cluster_id, config.metadata_log_dir.clone());
+    controller.log_dir = log_dir;
+    controller.bootstrap_records = crate::bootstrap_records::read(disk, &config.metadata_log_dir)?;
+    controller.static_config = (*config.static_config).clone();
+    controller.is_controller = config.process_roles.controller;
+    controller.incarnation_id = controller.incarnation_id.filter(|_| config.process_roles.broker);
+    controller.is_listener_optional = config.process_roles.broker;
+    controller.registration_timeout = config.quorum.registration_timeout;
+    controller.broker_session_timeout = config.quorum.session_timeout;
+    controller.trusts_refused_connections = !config.quorum.is_session_timeout_set;
+    controller.election_timeout = config.quorum.election_timeout;
+    controller.fetch_timeout = config.quorum.fetch_timeout;
+    controller.snapshot_bytes = config.quorum.snapshot_bytes;
+    controller.snapshot_interval = config.quorum.snapshot_interval;
+    let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };
+    controller.voters = config.quorum.voters.iter().map(voter).collect();
+    if config.quorum.voters.is_empty() {
+        quorum::describe(&mut controller, config, home_meta, disk)?;
+    } else {
+        controller.endpoints = quorum::configured(config);
+    }
+    Ok(controller)
+}
+
+/// Groups and transactions wait for ever if their topics cannot be created, and their clients do not say why.
+fn warn_of_missing_brokers(config: &ServerConfig, brokers: usize, has_topic: impl Fn(&str) -> bool) {
+    if config.is_one_of_several() {
+        // The others may be starting as well.
+        return;
+    }
+    let settings = &config.settings;
+    lifecycle::warn_of_default_replication_factor(settings.default_replication_factor, brokers);
+    for (key, factor, topic, what) in [
+        ("offsets.topic", settings.offsets_topic_replication_factor, OFFSETS_TOPIC, "consumer groups"),
+        (
+            "transaction.state.log",
+            settings.transaction_state_log_replication_factor,
+            TRANSACTIONS_TOPIC,
+            "transactions",
+        ),
+    ] {
+        if usize::try_from(factor).is_ok_and(|factor| factor > brokers) && !has_topic(topic) {
+            tracing::warn!(
+                target: "kafka.server.KafkaServer",
+                "{key}.replication.factor={factor} needs as many brokers, and there are {brokers} so far: {what} have to wait for them"
+            );
+        }
+    }
+}

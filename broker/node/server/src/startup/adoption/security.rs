@@ -1,0 +1,86 @@
+//! Refuses a move if Kafka and Milena would apply the dynamic configs for listeners or TLS differently.
+
+use milena_adoption::Refusal;
+use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
+use milena_metadata::MetadataImage;
+
+/// Kafka stores these keys for a listener and never applies them. Milena applies them.
+const IGNORED_BY_KAFKA: [&str; 3] = ["ssl.client.auth", "ssl.cipher.suites", "ssl.enabled.protocols"];
+
+/// What forbids an adoption.
+pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<Refusal> {
+    let listeners = stored_listeners::opened(config, image).or_else(|| stored_listeners::closed(config, image));
+    let mut refusals = Vec::from_iter(listeners.map(|reason| Refusal::new(reason, stored_listeners::REMEDY)));
+
+    // A start would fall back to the truststore in `server.properties`, which may still trust a removed certificate authority.
+    let own = image.configs.broker(config.node_id);
+    if own.keys().any(|key| is_about_tls(key))
+        && let Err(error) = config.check_dynamic_tls(own)
+    {
+        let remedy = "Set the keys in the file, and delete the dynamic ones with kafka-configs.sh";
+        refusals.push(Refusal::new(format!("Milena cannot use the dynamic configs for TLS. {error}"), remedy));
+    }
+    refusals.extend(of_both_moves(config, image));
+    refusals
+}
+
+/// What forbids a move in either direction.
+pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec<Refusal> {
+    let own = image.configs.broker(config.node_id);
+    let mut refusals = Vec::new();
+    for listener in config.listeners.iter().chain(&config.controller_listeners).filter(|it| it.protocol.uses_tls()) {
+        let of_file = of_listener(&config.static_config, &listener.name);
+        for name in IGNORED_BY_KAFKA {
+            let key = format!("listener.name.{}.{name}", listener.name.to_lowercase());
+            // With SASL, only the listener's own key asks for a certificate.
+            let is_own = listener.protocol.uses_sasl() && name == "ssl.client.auth";
+            let in_file = if is_own { config.static_config.get(&key) } else { of_file.get(name) };
+            if let Some(value) = own.get(&*key).filter(|value| Some(value.trim()) != in_file.map(|it| it.trim())) {
+                let reason = format!("Milena applies the dynamic config {key}={value}, and Kafka follows the file");
+                refusals.push(Refusal::new(reason, "Delete it with kafka-configs.sh, or give the file the same value"));
+            }
+        }
+    }
+    refusals
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_metadata::{ConfigResourceType, Record, record::ConfigRecord};
+
+    use super::*;
+
+    fn refusals(key: &str, value: &str) -> String {
+        let store = concat!(env!("CARGO_MANIFEST_DIR"), "/../../base/tls/testdata/broker.pem");
+        let file = [
+            ("listeners", "SSL://:9092"),
+            ("inter.broker.listener.name", "SSL"),
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.location", store),
+            ("ssl.client.auth", "required"),
+        ];
+        let config = ServerConfig::from_properties(file).unwrap();
+        let record = ConfigRecord {
+            resource_type: ConfigResourceType::Broker.id(),
+            resource_name: config.node_id.to_string().into(),
+            name: format!("listener.name.ssl.{key}").into(),
+            value: Some(value.into()),
+        };
+        let image = MetadataImage::from_records(&[Record::Config(record)], 1, 1);
+        of_adoption(&config, &image).iter().map(Refusal::to_string).collect()
+    }
+
+    /// After the adoption, a client without a certificate read records.
+    #[test]
+    fn a_dynamic_key_that_kafka_ignores_must_equal_the_file() {
+        assert!(refusals("ssl.client.auth", "none").contains("Kafka follows the file"));
+        assert_eq!(refusals("ssl.client.auth", "required"), "");
+    }
+
+    /// After the adoption, the truststore of the file was in force again.
+    #[test]
+    fn dynamic_stores_must_be_usable() {
+        assert!(refusals("ssl.keystore.type", "JCEKS").contains("cannot use the dynamic configs"));
+        assert!(refusals("ssl.key.password", "${absent:/file:key}").contains("cannot use the dynamic configs"));
+    }
+}

@@ -1,0 +1,180 @@
+//! Why a broker does not start.
+
+use std::path::PathBuf;
+
+use milena_net::listener::ListenerError;
+use milena_storage::LogDirError;
+use milena_storage::error::DiskError;
+
+/// Why a broker does not start. One clear line each.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A listener cannot be opened.
+    #[error(transparent)]
+    Listener(#[from] ListenerError),
+    /// A log dir cannot be used.
+    #[error(transparent)]
+    LogDir(#[from] LogDirError),
+    /// The SASL of a listener cannot be set up.
+    #[error(transparent)]
+    Sasl(#[from] milena_sasl::ConfigError),
+    /// A keystore or a truststore cannot be used.
+    #[error(transparent)]
+    Tls(#[from] milena_config::ConfigError),
+    /// The client of the remote store cannot be made.
+    #[error("the store of tiered storage cannot be used: {0}")]
+    Store(#[from] milena_object_store::StoreError),
+    /// This topic is tiered, and the broker has no store.
+    #[error(
+        "You have to delete all topics with the property remote.storage.enable=true before disabling tiered storage cluster-wide. {0} is such a topic: give this broker remote.log.storage.system.enable=true and the store of the others"
+    )]
+    NoStore(String),
+    /// A disk failed.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    /// The operating system refused.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    /// `meta.properties` belongs to another node.
+    #[error(
+        "Stored node id {found} doesn't match previous node id {expected} in {dir}/meta.properties. If you moved your data, make sure your configured node id matches. A new node needs a new directory in log.dirs; keep this one, which may hold the last copies of records."
+    )]
+    NodeId {
+        /// In the file.
+        found: i32,
+        /// Configured.
+        expected: i32,
+        /// The log dir.
+        dir: String,
+    },
+    /// `meta.properties` belongs to another cluster.
+    #[error("Invalid cluster.id in: {dir}/meta.properties. Expected {expected}, but read {found}")]
+    ClusterId {
+        /// In the file.
+        found: String,
+        /// Configured, or of the other log dirs.
+        expected: String,
+        /// The log dir.
+        dir: String,
+    },
+    /// The metadata of an Apache Kafka lies where it cannot be adopted.
+    #[error(
+        "{0} holds the metadata log of an Apache Kafka (__cluster_metadata-0); it was left untouched. To adopt it, give metadata.log.dir and the order of log.dirs the values that Kafka had. Otherwise choose another log.dirs"
+    )]
+    KafkaMetadata(String),
+    /// The directories of an Apache Kafka cannot be adopted.
+    #[error("{dir} holds the metadata log of an Apache Kafka or its partitions, and the adoption is refused: {reason}")]
+    Adoption {
+        /// The metadata log dir.
+        dir: String,
+        /// Why, with a remedy.
+        reason: milena_controller::adoption::Error,
+    },
+    /// Dynamic configs have closed a listener of the file.
+    #[error("{0}. {remedy}", remedy = milena_config::stored_listeners::REMEDY)]
+    OtherListeners(String),
+    /// A move is unfinished.
+    #[error("{0}")]
+    Moving(milena_controller::adoption::Error),
+    /// The metadata log lies in a log dir that is not the configured one: starting would make an empty cluster.
+    #[error(
+        "{found} holds this node's metadata log, but {expected} is configured to (the first of log.dirs, or metadata.log.dir). Was the order of log.dirs changed? Nothing was touched"
+    )]
+    MetadataElsewhere {
+        /// The log dir that has it.
+        found: String,
+        /// The one that should.
+        expected: String,
+    },
+    /// Partitions of a cluster whose metadata is gone: starting would make an empty cluster beside them.
+    #[error(
+        "{dir} holds partitions (such as {example}) and a meta.properties, but no log dir holds the metadata log that says what they are; nothing was touched. Bring the log dir with the metadata log back. To begin without these partitions, keep them and name a new directory in log.dirs"
+    )]
+    MetadataMissing {
+        /// The log dir.
+        dir: String,
+        /// One of its partitions.
+        example: String,
+    },
+    /// Partitions of a cluster that kept its metadata in ZooKeeper.
+    #[error(
+        "{0} holds partitions of a Kafka that kept its topics in ZooKeeper (version=0 in meta.properties); nothing was touched. To adopt them, keep zookeeper.connect in the file, set adoption.from.zookeeper=true on every broker, and stop all Kafkas. There is no way back to ZooKeeper: \"milena storage release\" leads only to Kafka 4.3 with KRaft"
+    )]
+    OfZooKeeper(String),
+    /// Two log dirs are copies of each other.
+    #[error(
+        "{one} and {other} have the same directory.id in meta.properties: one is a copy of the other. Remove one from log.dirs"
+    )]
+    DuplicateDirectoryId {
+        /// A log dir.
+        one: String,
+        /// Another.
+        other: String,
+    },
+    /// One partition lies in two log dirs.
+    #[error("{partition} lies in {one} and in {other}; only one of them can be right. Move the other away")]
+    DuplicatePartition {
+        /// The partition.
+        partition: String,
+        /// A log dir.
+        one: String,
+        /// Another.
+        other: String,
+    },
+    /// A new controller of a dynamic quorum does not know how that begins.
+    #[error(
+        "controller.quorum.bootstrap.servers names several controllers and the metadata log dir is not formatted; nothing was touched. Mount its disk, or run \"milena storage format -t <cluster id> -c <this file>\" with --initial-controllers, --standalone or --no-initial-controllers first"
+    )]
+    Unformatted,
+    /// `milena storage format` wrote something else.
+    #[error("initial.controllers in {}/meta.properties cannot be read: {reason}", dir.display())]
+    InitialControllers {
+        /// The metadata log dir.
+        dir: PathBuf,
+        /// What is wrong.
+        reason: String,
+    },
+    /// ZooKeeper shows that this node must not start.
+    #[error(transparent)]
+    Meeting(#[from] milena_zookeeper::Error),
+    /// A new node of several cannot find the others. Each would begin a cluster of its own.
+    #[error(
+        "{source}. This new node needs it to find the other nodes, which {company} implies. Start ZooKeeper, or Milena's \
+         zookeeper-server-start.sh if all nodes run on this machine. A single broker needs 1 for its replication factors \
+         and minimum in-sync replicas, and at most one ZooKeeper. To form a new cluster without ZooKeeper, add these \
+         lines to the file of each node: {lines}"
+    )]
+    NoMeetingPoint {
+        /// Why ZooKeeper is of no use.
+        source: milena_zookeeper::Error,
+        /// The line of the file that implies other nodes.
+        company: String,
+        /// For this node's file.
+        lines: String,
+    },
+    /// The roster may list this node, so it must not begin a cluster of its own.
+    #[error("this node has begun to meet the others in ZooKeeper and cannot finish: {0}")]
+    UnfinishedMeeting(milena_zookeeper::Error),
+    /// The file with the result of the meeting cannot be read or written.
+    #[error("cannot use {}: {source}", path.display())]
+    MeetingNote {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        source: std::io::Error,
+    },
+    /// The controller did not start.
+    #[error("the controller cannot start: {0}")]
+    Controller(#[from] milena_controller::StartError),
+    /// Other controllers do not talk to this node, or there are none.
+    #[error("this node cannot take part in the metadata quorum: {0}")]
+    Refused(String),
+    /// Another broker is alive under this one's id.
+    #[error(
+        "another broker with node.id={0} is running in this cluster. Stop it first, or give this one an id of its own"
+    )]
+    DuplicateBroker(i32),
+    /// The controller did not accept this broker.
+    #[error("this broker could not be registered: {0}")]
+    Registration(String),
+}

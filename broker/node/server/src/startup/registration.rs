@@ -1,0 +1,207 @@
+//! Registers this broker with the controller: fenced at first, unfenced once its logs are open.
+
+use std::path::Path;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
+use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest};
+use kafka_protocol::protocol::StrBytes;
+use milena_config::{Advertised, ServerConfig};
+use milena_controller::{Controller, SubmitError, set_metadata_aside};
+use milena_metadata::image::LOG_REPORTS;
+use milena_replica::maintenance::reports;
+use milena_replica::node::ReplicaNode;
+use milena_replica::replica::unreported::Scope;
+use milena_storage::disk::Disk;
+use milena_storage::planted::{self, Bug};
+use tokio::time::{Instant, timeout};
+use uuid::Uuid;
+
+use super::StartError;
+use super::log_dirs::random_uuid;
+use crate::logging::lifecycle;
+use crate::registry_topic;
+use crate::replaced_metadata;
+use crate::server::BoundListener;
+
+/// Before the controller is asked again whether the session of this broker's last process is over.
+const ASK_AGAIN: Duration = Duration::from_millis(50);
+/// How long a controller that has stopped may take to say why.
+const FAILURE_WAIT: Duration = Duration::from_secs(1);
+
+/// Waits for something that other controllers have to do first, unless they refuse this node for too long.
+pub(super) async fn unless_refused<T>(controller: &Controller, step: impl Future<Output = T>) -> Result<T, StartError> {
+    tokio::select! {
+        biased;
+        error = controller.outdated() => Err(error.into()),
+        done = step => Ok(done),
+        reason = controller.refused() => Err(StartError::Refused(reason)),
+    }
+}
+
+/// Waits for the registration; `None` if the active controller refuses it because this broker's metadata contradicts its own.
+pub(super) async fn unless_contradicted(
+    controller: &Controller,
+    registering: impl Future<Output = Result<i64, StartError>>,
+) -> Result<Option<i64>, StartError> {
+    tokio::select! {
+        biased;
+        () = controller.contradicted() => Ok(None),
+        registered = unless_refused(controller, Box::pin(registering)) => registered?.map(Some),
+    }
+}
+
+/// Stops a controller that was contradicted, and sets its log in `dir` aside: the next one receives the leader's.
+pub(super) async fn give_up_metadata(controller: &Controller, disk: &dyn Disk, dir: &Path) -> Result<(), StartError> {
+    controller.shutdown().await;
+    let image = controller.image();
+    replaced_metadata::note(disk, dir, &image)?;
+    let place = set_metadata_aside(disk, dir).map_err(std::io::Error::other)?;
+    tracing::warn!(
+        target: "kafka.server.BrokerLifecycleManager",
+        "This broker's metadata, up to offset {}, contradicts that of the active controller, which has probably been restored \
+         from a backup. The broker takes the controller's metadata, and keeps its own in {}. Without \"milena storage \
+         recover\", a restored controller gives out producer ids and leader epochs a second time",
+        image.offset,
+        place.display()
+    );
+    Ok(())
+}
+
+/// Registers this broker, which stays fenced: it leads nothing before its logs are open. Returns its epoch.
+///
+/// `previous_broker_epoch` is the epoch of the last run if it ended cleanly. Without it the controller assumes a crash, and
+/// this broker's replicas are no longer in sync or eligible to lead.
+pub(super) async fn register(
+    config: &ServerConfig,
+    controller: &Controller,
+    cluster_id: &str,
+    directory_ids: &[Uuid],
+    previous_broker_epoch: Option<i64>,
+    bound: &[BoundListener],
+) -> Result<i64, StartError> {
+    let text = |text: &str| StrBytes::from_string(text.to_owned());
+    let listeners = config.listeners.iter().zip(bound).map(|(listener, bound)| {
+        let (host, port) = advertised(listener, bound);
+        Listener::default()
+            .with_name(text(&listener.name))
+            .with_host(text(&host))
+            .with_port(port)
+            .with_security_protocol(listener.protocol.id())
+    });
+    let feature = |name: &str, min, max| {
+        Feature::default().with_name(text(name)).with_min_supported_version(min).with_max_supported_version(max)
+    };
+    let mut request = BrokerRegistrationRequest::default()
+        .with_broker_id(BrokerId(config.node_id))
+        .with_cluster_id(text(cluster_id))
+        .with_incarnation_id(controller.incarnation_id().unwrap_or_else(random_uuid))
+        .with_listeners(listeners.collect())
+        .with_features(
+            milena_metadata::image::registered_features().map(|(name, min, max)| feature(name, *min, *max)).collect(),
+        )
+        .with_rack(config.rack.as_deref().map(text))
+        .with_log_dirs(directory_ids.to_vec())
+        .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
+    request.features.retain(|feature| !planted::is(Bug::LeadWithEmptyDisk) || &*feature.name != LOG_REPORTS);
+    if let Some(topic) = config.named_schema_topic() {
+        request.features.push(feature(&format!("{}{topic}", registry_topic::FEATURE_PREFIX), 0, 0));
+    }
+    let failed = |what: &str| StartError::Registration(what.to_owned());
+    let (mut began, mut is_duplicate) = (Instant::now(), false);
+    loop {
+        let deadline = began + config.quorum.registration_timeout;
+        let call = (4, request.clone());
+        let submitted = if planted::is(Bug::ActBeforeRegistration) {
+            controller.ask(call, deadline).await
+        } else {
+            controller.submit(call, deadline).await
+        };
+        match submitted {
+            Ok(submitted) => match ResponseError::try_from_code(submitted.response.error_code) {
+                None => return Ok(submitted.response.broker_epoch),
+                // As in Kafka: it may be this broker before its restart, until its session is over.
+                Some(ResponseError::DuplicateBrokerRegistration) => {
+                    if !is_duplicate {
+                        lifecycle::waits_for_session(config.node_id);
+                    }
+                    is_duplicate = true;
+                    tokio::time::sleep(ASK_AGAIN).await;
+                }
+                Some(error) => return Err(failed(&error.to_string())),
+            },
+            // The controller takes this start of the broker for the same one, however often it registers.
+            Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown) if Instant::now() < deadline => {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            Err(_) if is_duplicate => return Err(StartError::DuplicateBroker(config.node_id)),
+            Err(_) if Instant::now() >= deadline && controller.was_receiving(began) => {
+                tracing::info!(target: "kafka.server.BrokerLifecycleManager", "The metadata is still arriving");
+                began = Instant::now();
+            }
+            Err(error) => {
+                // If this node's own log has failed, an earlier refusal by others is not the cause.
+                if error == SubmitError::Stopped
+                    && let Ok(failure) = timeout(FAILURE_WAIT, controller.failed()).await
+                {
+                    return Err(failed(&failure.to_string()));
+                }
+                return Err(controller.refusal().map_or_else(|| failed(&error.to_string()), StartError::Refused));
+            }
+        }
+    }
+}
+
+/// Reports the state of the logs, lifts the fence, and waits until this broker leads what that gives it.
+pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
+    // If this node's metadata log has failed, report that failure instead of the error that it causes.
+    let failed = |what: &str| {
+        StartError::Registration(node.controller.failure().map_or_else(|| what.to_owned(), |it| it.to_string()))
+    };
+    if !reports::told_at_start(node).await {
+        return Err(failed("the controller did not take the report about the logs"));
+    }
+
+    let deadline = Instant::now() + node.quorum.registration_timeout;
+    loop {
+        let request = BrokerHeartbeatRequest::default()
+            .with_broker_id(BrokerId(node.id))
+            .with_broker_epoch(node.broker_epoch)
+            .with_current_metadata_offset(node.image().offset);
+        let left = deadline.saturating_duration_since(Instant::now());
+        match node.submit((1, request), left).await {
+            Ok(response) if response.error_code == ResponseError::StaleBrokerEpoch.code() => {
+                return Err(StartError::DuplicateBroker(node.id));
+            }
+            // This broker has the metadata that it lacked by now.
+            Ok(response) if response.error_code == 0 && !response.is_caught_up => {}
+            Ok(_) => {
+                // Before the first client comes. If it fails, it is tried again later.
+                reports::told_of_new_leaders(node, &Scope::ALL).await;
+                return Ok(());
+            }
+            // Another controller may lead by now.
+            Err(ResponseError::NotController | ResponseError::RequestTimedOut)
+                if Instant::now() < deadline && node.controller.failure().is_none() =>
+            {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            Err(error) => return Err(failed(&error.to_string())),
+        }
+    }
+}
+
+/// The host and the port of a listener as other nodes are told them.
+pub(super) fn advertised(listener: &milena_config::Listener, bound: &BoundListener) -> (String, u16) {
+    let (host, port) = match &listener.advertised {
+        Advertised::AsReached => (host_name(), 0),
+        Advertised::Endpoint(endpoint) => (endpoint.host.clone(), endpoint.port),
+    };
+    (host, if port == 0 { bound.port() } else { port })
+}
+
+/// The name of this machine.
+pub(super) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}

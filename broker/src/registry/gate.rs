@@ -1,0 +1,74 @@
+//! Checks the headers and the login of a request, and bounds its memory.
+
+use std::rc::Rc;
+
+use milena_protocol::principal::Principal;
+use milena_registry::{Request, Response};
+use milena_server::registry::Caller;
+
+use super::logins::Logins;
+use super::policy::{self, Entry};
+use super::room::Room;
+use super::store::{Call, Store, unavailable};
+
+pub(super) struct Gate {
+    pub(super) entry: Entry,
+    pub(super) logins: Logins,
+    pub(super) store: Rc<Store>,
+    pub(super) room: Room,
+}
+
+impl Gate {
+    pub(super) async fn answer(self: Rc<Self>, http: milena_http::Request) -> milena_http::Response {
+        let (Ok(Response { status, body }) | Err(Response { status, body })) = Box::pin(self.admit(&http)).await;
+        let (status, body) = if let Some(body) = self.room.for_answer(body) {
+            (status, body)
+        } else {
+            let refusal = unavailable("other large answers are still being sent");
+            (refusal.status, refusal.body.into())
+        };
+        let response = milena_http::Response::new(status, policy::content_type(&http), body)
+            .with_header("x-content-type-options", "nosniff")
+            .with_header("cross-origin-resource-policy", "same-origin")
+            .with_header("cache-control", "no-store");
+        if status == 401 { response.with_header("www-authenticate", "Basic realm=\"schemas\"") } else { response }
+    }
+
+    async fn admit(&self, http: &milena_http::Request) -> Result<Response, Response> {
+        self.entry.check(http)?;
+        let caller = Caller { principal: self.log_in(http).await?, host: http.peer.ip() };
+
+        let _room = self
+            .room
+            .for_request(Request::weight(&http.body))
+            .ok_or_else(|| unavailable("too many large requests wait"))?;
+        let method = if http.method == "HEAD" { "GET" } else { http.method.as_str() };
+        let target = if http.query.is_empty() { http.path.clone() } else { format!("{}?{}", http.path, http.query) };
+        let request = Request::parse(method, &target, &http.body)?;
+        if request.is_write() && matches!(self.entry, Entry::Open { may_write: false, .. }) {
+            return Err(Response::error(403, 40301, "schema.registry.anonymous.access allows only reads."));
+        }
+
+        let call = Call { request: &request, caller: &caller, method, target: &target };
+        if policy::is_lookup_by_id(method, &http.path) {
+            let names_subject = http.parameter("subject").is_some_and(|subject| !subject.is_empty());
+            if let Some(response) = self.store.known(&call, names_subject).await {
+                return Ok(response);
+            }
+        }
+        Ok(self.store.answer(&call).await)
+    }
+
+    async fn log_in(&self, http: &milena_http::Request) -> Result<Principal, Response> {
+        let Entry::Login { listener } = &self.entry else { return Ok(Principal::anonymous()) };
+        let Some(header) = http.header("authorization") else {
+            return Err(Response::error(401, 40101, "Log in with the password or the token of a Kafka user."));
+        };
+        let user = self.logins.user(listener, header).await;
+        user.map(|user| Principal::user(&user)).ok_or_else(|| {
+            // The user name is not logged, because it may be a password in the wrong place.
+            tracing::info!(target: super::LOGGER, "A login from {} failed", http.peer.ip());
+            Response::error(401, 40101, "The user name, the password or the token is wrong.")
+        })
+    }
+}
