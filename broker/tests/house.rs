@@ -203,7 +203,7 @@ fn code(path: &Path) -> String {
     code.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
 }
 
-/// The first names behind every `crate::`: one, or each of a group in braces.
+/// The first names after every `crate::`: one, or each of a group in braces.
 fn named_from_the_crate(code: &str) -> BTreeSet<String> {
     let name = |text: &str| text.chars().take_while(|char| char.is_alphanumeric() || *char == '_').collect::<String>();
     let mut names = BTreeSet::new();

@@ -61,7 +61,7 @@ pub(crate) enum Violation {
     Shortened { partition: i32, read: i64, end: i64 },
     /// An offset was left out, or came twice.
     Gap { partition: i32, expected: i64, found: i64 },
-    /// A producer's record stands there twice, or behind a later one.
+    /// A producer's record appears twice, or after a later one.
     Reordered { partition: i32, offset: i64, producer: usize, number: u64, last: u64 },
     /// An idempotent producer's record is missing between two others.
     Missing { partition: i32, offset: i64, producer: usize, number: u64, expected: u64 },
@@ -93,7 +93,7 @@ impl fmt::Display for Violation {
             }
             Self::Reordered { partition, offset, producer, number, last } => write!(
                 f,
-                "partition {partition}: record {number} of producer {producer} at {offset} stands behind its record {last}"
+                "partition {partition}: record {number} of producer {producer} at {offset} comes after its record {last}"
             ),
             Self::Missing { partition, offset, producer, number, expected } => write!(
                 f,
@@ -174,7 +174,7 @@ impl Checker {
         self.acknowledged
     }
 
-    /// The offset behind what was read of a partition.
+    /// The offset after what was read of a partition.
     pub(crate) fn read_up_to(&self, partition: i32) -> i64 {
         let seen = self.partitions.get(&partition).and_then(|partition| partition.seen.keys().next_back());
         seen.map_or(0, |last| last + 1)

@@ -419,7 +419,7 @@ pub(crate) fn call_by_hand(
     })
 }
 
-/// The body of a response behind a header of this many bytes.
+/// The body of a response after a header of this many bytes.
 fn read_answer(frame: Bytes, header: usize, layout: &str) -> Value {
     let mut body = frame.slice(header.min(frame.len())..);
     match fields::read(layout, &mut body) {

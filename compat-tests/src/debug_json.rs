@@ -14,7 +14,7 @@ pub(crate) fn to_json(value: &impl Debug) -> Value {
     reader.value().unwrap_or(Value::String(text))
 }
 
-/// The bytes behind a `b"…"` text.
+/// The bytes of a `b"…"` text.
 pub(crate) fn bytes_of(text: &str) -> Option<Vec<u8>> {
     let mut rest = text.strip_prefix("b\"")?.strip_suffix('"')?.bytes();
     let mut bytes = Vec::new();

@@ -439,7 +439,7 @@ impl Producer {
         self.last = Some((sent, offset));
     }
 
-    /// After a refusal: what was sent behind it may have been taken or not.
+    /// After a refusal: what was sent after it may have been taken or not.
     fn drain(&mut self, connection: &mut Connection) -> Outcome {
         let mut refused: VecDeque<Sent> = self.in_flight.pop_front().into_iter().collect();
         while !self.in_flight.is_empty() {

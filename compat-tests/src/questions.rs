@@ -24,7 +24,7 @@ pub(crate) struct Questions {
 
 struct Source {
     text: String,
-    /// All words of its imports, and those behind a `::`.
+    /// All words of its imports, and those after a `::`.
     imports: BTreeSet<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The handle of a controller and the thread behind it.
+//! The handle of a controller and the thread that it talks to.
 
 use std::{
     sync::{Arc, Mutex, PoisonError, atomic::Ordering},

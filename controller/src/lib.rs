@@ -1,8 +1,8 @@
 //! The controller: the metadata quorum (Raft) and the single writer that decides changes of the metadata.
 //!
-//! [`Controller`] is a cheap handle that works from any runtime. Behind it a thread named `controller` runs a runtime of its own: a busy data path or a
-//! stalled disk never causes an election. Changes are decided purely (`milena_metadata::decide`), written as Kafka's metadata records, applied on every
-//! node from the log, and published as an immutable [`MetadataImage`].
+//! [`Controller`] is a cheap handle that works from any runtime. A thread named `controller` runs a runtime of its own: a
+//! busy data path or a stalled disk never causes an election. Changes are decided purely (`milena_metadata::decide`),
+//! written as Kafka's metadata records, applied on every node from the log, and published as an immutable [`MetadataImage`].
 //!
 //! Several controllers speak over the controller's listener (`peers`), which passes connections of Kafka's clients on. Absent: what these ask for, and
 //! anything about partitions' data.

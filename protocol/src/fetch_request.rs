@@ -193,7 +193,7 @@ impl FetchRequest {
     /// The version that [`FetchRequest::encode`] writes.
     pub const FOLLOWERS_VERSION: i16 = 18;
 
-    /// Reads a body of version 0 to 18. Bytes behind it are ignored.
+    /// Reads a body of version 0 to 18. Bytes after it are ignored.
     ///
     /// # Errors
     /// It is no such request.

@@ -57,7 +57,7 @@ pub struct MalformedProduceRequest;
 type Result<T> = std::result::Result<T, MalformedProduceRequest>;
 
 impl ProduceRequest {
-    /// Cuts a request body of version 0 to 13. Bytes behind the body are ignored.
+    /// Cuts a request body of version 0 to 13. Bytes after the body are ignored.
     pub fn decode(body: BytesMut, version: i16) -> Result<Self> {
         let mut input = Input { rest: body, flexible: version >= FLEXIBLE };
         let transactional_id = if version >= TRANSACTIONAL_ID { input.nullable_string()? } else { None };

@@ -371,7 +371,7 @@ impl<'a> BatchView<'a> {
 
 /// The batches of `bytes`, one after the other. A trailing batch that is cut off ends the walk silently, as the end
 /// of a fetch answer does; [`Batches::is_truncated`] then tells. An error ends it too, except
-/// [`BatchError::OldMagic`], after which the walk goes on behind that message.
+/// [`BatchError::OldMagic`], after which the walk goes on after that message.
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { bytes, position: 0, failed: false }
 }

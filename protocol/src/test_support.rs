@@ -40,7 +40,7 @@ fn named_hex(file: &str, name: &str) -> Vec<u8> {
     self::hex(hex)
 }
 
-/// The fields behind `kind` of the lines of `tests/golden/message_sets.txt`; see `MessageSets.java` there.
+/// The fields after `kind` of the lines of `tests/golden/message_sets.txt`; see `MessageSets.java` there.
 pub(crate) fn message_set_goldens(kind: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
     let lines = include_str!("../tests/golden/message_sets.txt").lines();
     lines.filter_map(move |line| Some(line.strip_prefix(kind)?.strip_prefix('|')?.split('|').collect()))

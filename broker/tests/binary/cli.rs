@@ -318,7 +318,7 @@ fn start(node: &Node) -> Process {
     start_as(support::milena(), node)
 }
 
-/// `command` runs the binary with the arguments behind its own.
+/// `command` runs the binary with the arguments after its own.
 fn start_as(mut command: Command, node: &Node) -> Process {
     let mut process = Process::spawn("the broker", command.arg(&node.file).env_clear());
     process.until_ready();

@@ -85,7 +85,7 @@ fn an_unfinished_copy_without_its_log_is_kept() {
 
 /// A topic that was compacted once has holes. Without its checkpoints, the start took the first for a power cut.
 #[test]
-fn a_log_that_was_moved_by_hand_keeps_the_segments_behind_a_hole() {
+fn a_log_that_was_moved_by_hand_keeps_the_segments_after_a_hole() {
     let (node, log) = stopped("TERM");
     fs::remove_file(segment(&log, 1)).unwrap();
     fs::rename(&log, other_log_dir(&node, &log).join("t-0")).unwrap();

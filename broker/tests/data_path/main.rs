@@ -62,23 +62,23 @@ fn open_logs_forget_their_producers_by_a_new_expiration_time() {
     until("the producer is forgotten", || (client.produce("t", 0, records(5)) == (0, 1)).then_some(()));
 }
 
-/// A crash between the record that deletes a topic and the renaming of its directories left them behind, and a topic
+/// A crash between the record that deletes a topic and the renaming of its directories left them on disk, and a topic
 /// of the same name could never be used again: its log found another topic's id in the way and stayed offline.
 #[test]
 fn the_directory_of_a_deleted_topic_makes_room_for_a_new_topic_of_that_name() {
     let node = Node::new(1);
-    let left_behind = node.dir.path().join("left-behind");
+    let left_over = node.dir.path().join("left-behind");
 
     let broker = node.start();
     let mut client = broker.connect();
     client.create_topic("t", 1, &[]);
     assert_eq!(client.produce("t", 0, batch(10)), (0, 0));
     assert_eq!(client.produce("t", 0, batch(10)), (0, 1));
-    copy_dir(&node.directories("t-0")[0], &left_behind);
+    copy_dir(&node.directories("t-0")[0], &left_over);
     assert_eq!(client.delete_topic("t"), 0);
     broker.end("KILL");
     let in_the_way = node.log_dirs[0].join("t-0");
-    std::fs::rename(&left_behind, &in_the_way).unwrap();
+    std::fs::rename(&left_over, &in_the_way).unwrap();
 
     let broker = node.start();
     assert!(!in_the_way.exists(), "a log of an unknown topic is set aside");

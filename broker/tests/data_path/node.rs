@@ -27,7 +27,7 @@ impl Node {
         Self { dir, log_dirs, overrides: Vec::new() }
     }
 
-    /// `command` runs the binary with the arguments behind its own.
+    /// `command` runs the binary with the arguments after its own.
     fn spawn(&self, mut command: Command) -> Process {
         let log_dirs: Vec<_> = self.log_dirs.iter().map(|path| path.display().to_string()).collect();
         command

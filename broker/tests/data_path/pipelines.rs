@@ -21,7 +21,7 @@ fn endless_fetch() -> Vec<u8> {
 }
 
 #[test]
-fn answers_keep_their_order_and_wait_for_nothing_behind_them() {
+fn answers_keep_their_order_and_wait_for_nothing_after_them() {
     let node = Node::new(1);
     let broker = node.start();
     broker.connect().create_topic("t", 2, &[]);

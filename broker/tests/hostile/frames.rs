@@ -110,7 +110,7 @@ fn text_that_is_not_utf8_in_any_string_is_survived() {
     target.assert_serves();
 }
 
-/// ApiVersions v3 with these tagged fields behind its two strings.
+/// ApiVersions v3 with these tagged fields after its two strings.
 fn with_tags(tags: &[u8]) -> Vec<u8> {
     frame(ApiKey::ApiVersions as i16, 3, &[&[2, b'a', 2, b'1'], tags].concat())
 }

@@ -11,7 +11,7 @@ use milena_metadata::{
 
 use crate::config::keys;
 
-/// A broker with the static keys behind `data/describe_broker.txt`.
+/// A broker with the static keys that produced `data/describe_broker.txt`.
 fn described_config() -> ServerConfig {
     ServerConfig::from_properties(keys(
         "process.roles=broker,controller | node.id=1 | controller.quorum.voters=1@localhost:39093 | \

@@ -323,7 +323,7 @@ async fn messages_of_old_formats_are_loaded() {
     disk.remove_file(Path::new("/data/.kafka_cleanshutdown")).unwrap();
     let running = start(&disk).await;
     assert_eq!(running.ask(Ask::Sum("a")).await, Ok(sum));
-    // The next batch stands behind the messages, in today's format.
+    // The next batch follows the messages, in today's format.
     assert_eq!(running.ask(Ask::Add(vec![added("a", 1 << offset, 0)], Divisible::No)).await, Ok(1));
     running.broker.shutdown().await;
     let running = start(&disk).await;
@@ -422,8 +422,8 @@ async fn what_belongs_to_a_transaction_counts_with_its_marker_also_after_a_resta
     running.broker.shutdown().await;
 }
 
-/// TxnOffsetCommit asks the transaction's coordinator, then appends. An end of the transaction in between left offsets behind that nobody would
-/// ever decide about.
+/// TxnOffsetCommit asks the transaction's coordinator, then appends. An end of the transaction in between left offsets that
+/// nobody would ever decide about.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_comes_after_the_end_of_its_transaction_is_refused() {
     let running = start(&SimDisk::new(1)).await;

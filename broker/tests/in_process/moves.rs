@@ -16,7 +16,7 @@ const KAFKA_STORAGE_ERROR: i16 = 56;
 fn start(disk: &SimDisk) -> (InProcess, Client) {
     let config = lone_config(
         "log.dirs=/one,/two,/three
-         # What has moved leaves nothing behind for long.
+         # What has moved leaves nothing in its old place for long.
          log.segment.delete.delay.ms=0
          # Nothing but requests and moves touches the disk.
          replica.high.watermark.checkpoint.interval.ms=1000000

@@ -407,7 +407,7 @@ async fn zstd_is_refused_where_a_consumer_cannot_read_it() {
 /// Control batches have no form in the old formats. Whoever is sent nothing for them asks again from the same offset:
 /// Kafka 3.9 sends half a batch, upon which Java's consumer fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_consumer_is_led_over_control_batches_and_waits_behind_them() {
+async fn an_old_consumer_is_led_over_control_batches_and_waits_after_them() {
     let dir = tempfile::tempdir().unwrap();
     with_broker(dir.path(), |mut client| {
         client.create_topic("t", 1, &[]);

@@ -208,7 +208,7 @@ async fn a_connection_that_closes_while_its_fetch_waits_releases_its_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_behind_a_waiting_fetch_is_answered_after_it() {
+async fn a_request_that_follows_a_waiting_fetch_is_answered_after_it() {
     let dir = tempfile::tempdir().unwrap();
     with_broker(dir.path(), |address| {
         let mut client = Client::connect(address);

@@ -198,7 +198,7 @@ fn followers_of_an_idle_partition_hear_of_the_leaders_retention() {
     cluster.create_topic(&[1, 2]);
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("from 2023");
-    until("the follower's log starts behind it", || {
+    until("the follower's log starts after it", || {
         let answer: FetchResponse = cluster.ask(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
         (answer.responses[0].partitions[0].log_start_offset == 1).then_some(())
     });

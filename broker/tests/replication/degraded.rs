@@ -98,7 +98,7 @@ fn another_broker_leads_what_lay_in_a_failed_log_dir() {
 
 /// OUT_OF_ORDER_SEQUENCE_NUMBER made librdkafka raise its epoch, and duplicate other batches.
 #[test]
-fn the_batch_behind_a_refused_one_may_be_sent_again() {
+fn the_batch_after_a_refused_one_may_be_sent_again() {
     let mut cluster = Cluster::start();
     cluster.create_topic(&[1, 2]);
     cluster.until_in_sync(&[1, 2]);

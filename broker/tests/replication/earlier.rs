@@ -108,7 +108,7 @@ fn damage_in_aged_logs_of_format_version_2_is_found() {
         // Offset 0 becomes 4, which a later batch has.
         (2, "gaps-2", 0, 7, 4),
         (2, "wide-compact-2", 1, BATCH - 2, 1),
-        // The first batch comes to lie behind the second.
+        // The first batch gets an offset after that of the second.
         (2, "wide-delete-2", 1, 2, 1),
         (2, "far-compact-2", 1, 2, 1),
         (2, "far-delete-2", 1, 2 * BATCH - 2, 1),

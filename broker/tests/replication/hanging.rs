@@ -86,11 +86,11 @@ fn a_broker_serves_its_other_log_dir_while_one_hangs_and_resumes_by_itself() {
     let waiting: Vec<Client> = stuck.iter().map(|index| node.send(1, "alone", *index, 1)).collect();
     let writing = node.send(1, TOPIC, 0, 1);
     until("the write blocks", || node.disk.has_blocked(&stuck_dir.join(format!("{TOPIC}-0"))).then_some(()));
-    let behind_it = node.send(1, TOPIC, 0, 1);
+    let queued = node.send(1, TOPIC, 0, 1);
 
     node.cluster.until_in_sync(&[2, 3]);
     node.cluster.produce("elsewhere");
-    assert_eq!(error_of(behind_it), ResponseError::NotLeaderOrFollower.code());
+    assert_eq!(error_of(queued), ResponseError::NotLeaderOrFollower.code());
     for index in free {
         node.until_served(1, "alone", index);
     }

@@ -88,7 +88,7 @@ fn a_follower_gets_several_rows_in_a_round_trip_and_survives_a_kill_among_them()
     until_equal(&cluster, 2);
 }
 
-/// The rows behind a failed append are on their way already.
+/// The rows after a failed append are on their way already.
 #[test]
 fn a_follower_whose_disk_fills_in_a_stream_goes_on_where_its_log_ends() {
     let (mut cluster, _link) = start(KEYS);

@@ -41,9 +41,10 @@ impl Cluster {
     }
 }
 
-/// Producer 7 has a replicated batch, producer 8 has none. The next batch of each is lost with the leadership, and the one behind it
-/// arrives when the leadership is back. Producer 7 got OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka writes the replicated
-/// batch again. The batch of producer 8 was accepted, after which librdkafka reports the lost one as delivered.
+/// Producer 7 has a replicated batch, producer 8 has none. The next batch of each is lost with the leadership, and the one
+/// after it arrives when the leadership is back. Producer 7 got OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka writes
+/// the replicated batch again. The batch of producer 8 was accepted, after which librdkafka reports the lost one as
+/// delivered.
 #[test]
 fn a_late_batch_waits_for_the_one_that_two_changes_of_the_leader_have_lost() {
     let mut cluster = Cluster::start();

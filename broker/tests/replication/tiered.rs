@@ -102,7 +102,7 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
 
-/// KAFKA-15351, 15181, 15352: an election lost the log start, failed the first read, or left objects behind.
+/// KAFKA-15351, 15181, 15352: an election lost the log start, failed the first read, or left objects in the store.
 #[test]
 fn the_next_leader_keeps_the_start_serves_the_tier_and_removes_orphans() {
     let mut cluster = Cluster::tiered(&[1, 2, 3]);

@@ -23,7 +23,7 @@ pub(super) struct Counts {
 impl Counts {
     /// Reads the output, which should have the numbers below `records`.
     pub(super) fn read(bootstrap: &str, records: usize, at_kill: Range<usize>) -> Outcome<Self> {
-        // An open transaction would hide the duplicates behind it.
+        // An open transaction would hide the duplicates after it.
         until("no transaction is open", || {
             let (all, stable) = (ends(bootstrap, OUTPUT, 0)?, ends(bootstrap, OUTPUT, 1)?);
             if all == stable { Ok(()) } else { Err(format!("the output ends at {all:?}, stable at {stable:?}").into()) }

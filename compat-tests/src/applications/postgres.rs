@@ -60,7 +60,7 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // A killed server would leave its shared memory behind. `stop` kills it only if it does not end.
+        // A killed server would leave its shared memory allocated. `stop` kills it only if it does not end.
         _ = self.server.take().map(Daemon::stop);
     }
 }

@@ -92,7 +92,7 @@ mod tests {
     const STAT: &str = "29131 (a) b (c) S 1 29131 29131 0 -1 4194304 9123 44 0 0 69 1463 7 5 20 0 12 0 48000 1 2 3";
 
     #[test]
-    fn reads_cpu_times_behind_a_name_with_parentheses() {
+    fn reads_cpu_times_after_a_name_with_parentheses() {
         assert_eq!(cpu_in(STAT, Fields::Own), Some(Duration::from_millis(15_320)));
         assert_eq!(cpu_in(STAT, Fields::Children), Some(Duration::from_millis(120)));
         assert_eq!(cpu_in("29131 (a", Fields::Own), None);

@@ -266,7 +266,7 @@ struct Copied {
     peak_megabytes: f64,
 }
 
-/// A node with a backlog. It also listens behind a slow link.
+/// A node with a backlog. It also listens at the far end of a slow link.
 struct Source {
     broker: Broker,
     link: Link,

@@ -15,7 +15,7 @@ use crate::Outcome;
 pub(crate) enum Idle {
     /// No topic, nothing done yet.
     Fresh,
-    /// All rounds behind it.
+    /// After all rounds.
     AfterLoad,
 }
 

@@ -37,7 +37,7 @@ impl Program {
         Self::Kafka(tools.kafka_class_path(release))
     }
 
-    /// The words of the command that runs a broker. The path of its `server.properties` comes behind them.
+    /// The words of the command that runs a broker. The path of its `server.properties` comes after them.
     pub(crate) fn broker(&self) -> Vec<String> {
         match self {
             Self::Milena(binary) => vec![binary.display().to_string()],

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_begins_behind_what_was_committed_is_noticed() {
+    fn a_member_that_begins_after_what_was_committed_is_noticed() {
         let events = [&[assigned(0), read(0, 0)][..], &commit(1), &[assigned(1), read(1, 2)]].concat();
         let expected = Violation::BeganElsewhere { group: GROUP, member: 1, at: at(2), committed: 1 };
         assert_eq!(violation(&events), expected);

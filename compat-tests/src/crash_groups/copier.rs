@@ -127,7 +127,7 @@ impl Copier {
     }
 
     fn commit(&mut self, transaction: usize, read: &[Place]) -> Outcome {
-        let (next, copies, group) = (behind(read), read.len(), self.consumer.context().group().name);
+        let (next, copies, group) = (next_places(read), read.len(), self.consumer.context().group().name);
         match self.send_offsets(&next)? {
             Called::Done => {}
             Called::MustAbort => return self.abort(transaction, copies),
@@ -159,7 +159,7 @@ impl Copier {
         let successor = producer(&self.bootstrap, &self.transactional_id, &self.history, self.settings)?;
         self.history.record(Event::Replaced { producer: self.name });
         self.history.record(Event::Ending { transaction, end: End::Commit, copies: read.len() });
-        let sent = self.send_offsets(&behind(read))?;
+        let sent = self.send_offsets(&next_places(read))?;
         if matches!(sent, Called::Done)
             && matches!(repeat(self.settings, || self.producer.commit_transaction(CALL))?, Called::Done)
         {
@@ -191,7 +191,7 @@ impl Copier {
 }
 
 /// Where to go on after these records, for each partition.
-fn behind(read: &[Place]) -> Vec<Place> {
+fn next_places(read: &[Place]) -> Vec<Place> {
     let next: std::collections::BTreeMap<i32, i64> =
         read.iter().map(|place| (place.partition, place.offset + 1)).collect();
     next.into_iter().map(|(partition, offset)| Place { partition, offset }).collect()

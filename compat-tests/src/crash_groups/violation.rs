@@ -13,7 +13,7 @@ pub(crate) enum Violation {
     CommitInvented { group: &'static str, next: Place },
     /// A member began somewhere else than where its group goes on.
     BeganElsewhere { group: &'static str, member: usize, at: Place, committed: i64 },
-    /// A member read something else than the record behind its last one.
+    /// A member read something else than the record after its last one.
     NotTheNext { group: &'static str, member: usize, at: Place, expected: i64 },
     /// One place holds two different records.
     Changed { at: Place, before: usize, now: usize },

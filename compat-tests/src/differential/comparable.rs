@@ -51,7 +51,7 @@ impl Comparable for FetchResponse {
                 let mut end_offset = 0;
                 row.records = row.records.take().map(|records| normalised_batches(&records, names, &mut end_offset));
                 let Some(aborted) = &mut row.aborted_transactions else { continue };
-                // A broker may also list transactions that begin behind the whole batches. Consumers ignore these.
+                // A broker may also list transactions that begin after the whole batches. Consumers ignore these.
                 aborted.retain(|transaction| transaction.first_offset < end_offset);
                 for transaction in aborted {
                     names.make_common_producer(&mut transaction.producer_id.0);
@@ -62,7 +62,7 @@ impl Comparable for FetchResponse {
 }
 
 /// Gives batches common producer ids, and removes the clock from markers. A right checksum becomes 0.
-/// Sets `end_offset` to the offset behind the last whole batch.
+/// Sets `end_offset` to the offset after the last whole batch.
 fn normalised_batches(records: &[u8], names: &mut Names, end_offset: &mut i64) -> Bytes {
     const CRC: usize = 17;
     const ATTRIBUTES: usize = 21;

@@ -11,7 +11,7 @@ const MARKER_BYTES: i32 = 78;
 
 /// A batch in the log.
 pub(super) struct Stored {
-    /// The offset behind its last record.
+    /// The offset after its last record.
     pub(super) end: i64,
     pub(super) bytes: i32,
     /// The latest time of its records; `None` for a marker.

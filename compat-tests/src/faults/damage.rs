@@ -183,7 +183,7 @@ fn flipped_byte(bench: &mut Bench<'_>) -> Outcome {
     Ok(())
 }
 
-/// The places in a segment that the checksum of their batch tells of: all behind base offset, length, leader epoch and magic.
+/// The places in a segment that the checksum of their batch covers: all after base offset, length, leader epoch and magic.
 fn checked(segment: &[u8]) -> impl Iterator<Item = usize> {
     const CHECKSUM: usize = 17;
     let mut next = 0;

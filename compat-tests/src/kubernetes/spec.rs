@@ -141,9 +141,11 @@ pub(super) fn expand(text: &str, variables: &BTreeMap<String, String>) -> String
     while let Some((before, after)) = rest.split_once('$') {
         expanded.push_str(before);
         let reference = after.strip_prefix('(').and_then(|inside| inside.split_once(')'));
-        if let Some((value, behind)) = reference.and_then(|(name, behind)| Some((variables.get(name)?, behind))) {
+        if let Some((value, following)) =
+            reference.and_then(|(name, following)| Some((variables.get(name)?, following)))
+        {
             expanded.push_str(value);
-            rest = behind;
+            rest = following;
         } else {
             expanded.push('$');
             rest = after.strip_prefix('$').unwrap_or(after);

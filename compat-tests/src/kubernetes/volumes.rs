@@ -1,4 +1,4 @@
-//! The folders behind a pod's volumes. A claim is a file system in memory that outlives its pods.
+//! The folders that hold a pod's volumes. A claim is a file system in memory that outlives its pods.
 
 use std::{
     fs,

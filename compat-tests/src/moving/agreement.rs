@@ -104,7 +104,7 @@ pub(super) fn topic_without_logs(site: &mut Site) -> Outcome {
 pub(super) fn damaged_voter(site: &mut Site) -> Outcome {
     let damage = |site: &Site, id| -> Outcome {
         let mut bytes = fs::read(segment(site, id))?;
-        // Inside the first batch, behind its header.
+        // Inside the first batch, after its header.
         bytes[70] ^= 0xff;
         Ok(fs::write(segment(site, id), bytes)?)
     };

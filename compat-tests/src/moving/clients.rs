@@ -156,7 +156,7 @@ impl Clients {
             let lines = java.lines().split_off(before);
             match lines.iter().find(|line| *line == "ok" || line.starts_with("failed ")) {
                 Some(end) if end != "ok" => Err(format!("{command} {end}").into()),
-                end => Ok(end.map(|_| behind("=", &lines))),
+                end => Ok(end.map(|_| after_prefix("=", &lines))),
             }
         })
     }
@@ -234,7 +234,7 @@ impl Clients {
                 require(missing.is_empty(), &expected)?;
             }
             if self.has_share_consumer {
-                each_at_least_once(&behind("shared ", &self.java.0.lines()), ends)
+                each_at_least_once(&after_prefix("shared ", &self.java.0.lines()), ends)
                     .map_err(|error| format!("the share consumer: {error}; {}", self.java.0.errors()))?;
             }
             let Some((streams, _)) = &self.streams else { return Ok(()) };
@@ -245,7 +245,7 @@ impl Clients {
 
     fn seen(&self) -> [(&'static str, Vec<String>); 2] {
         let of_librdkafka = self.shared.seen.lock().expect("nobody panics with this lock").clone();
-        [("Java's consumer", behind("seen ", &self.java.0.lines())), ("librdkafka's consumer", of_librdkafka)]
+        [("Java's consumer", after_prefix("seen ", &self.java.0.lines())), ("librdkafka's consumer", of_librdkafka)]
     }
 
     /// The counts that Streams has written for each word.
@@ -279,7 +279,7 @@ fn counted(counts: &BTreeMap<String, Vec<String>>) -> [usize; 2] {
 /// Checks the values of `lines`, of which each writer has sent so many.
 fn each_once(seen: &[String], sent: [usize; 2]) -> Outcome {
     for (writer, end) in WRITERS.into_iter().zip(sent) {
-        let numbers = behind(&format!("{writer} "), seen).into_iter().map(|number| number.parse());
+        let numbers = after_prefix(&format!("{writer} "), seen).into_iter().map(|number| number.parse());
         let numbers = numbers.collect::<Result<Vec<usize>, _>>()?;
         for partition in 0..PARTITIONS {
             let found: Vec<_> = numbers.iter().copied().filter(|number| number % PARTITIONS == partition).collect();
@@ -376,7 +376,7 @@ fn text(bytes: Option<&[u8]>) -> String {
 }
 
 /// The rest of each line that begins with this prefix.
-fn behind(prefix: &str, lines: &[String]) -> Vec<String> {
+fn after_prefix(prefix: &str, lines: &[String]) -> Vec<String> {
     lines.iter().filter_map(|line| line.strip_prefix(prefix)).map(str::to_owned).collect()
 }
 

@@ -168,7 +168,7 @@ impl<'a> Trip<'a> {
         })
     }
 
-    /// The consumer of `readers` lives through all switches. That of `workers` comes in each stage, and leaves records behind.
+    /// The consumer of `readers` lives through all switches. That of `workers` comes in each stage, and leaves some records.
     fn add_share_groups(&mut self) -> Outcome {
         if self.has_newest_levels {
             self.clients.ask("set-up-dead-letters", self.stage)?;

@@ -30,7 +30,7 @@ pub(crate) struct Batch {
     pub(crate) base_sequence: i32,
     pub(crate) count: i32,
     pub(crate) records: Vec<Record>,
-    /// Stands behind the last record, inside the batch.
+    /// Follows the last record, inside the batch.
     pub(crate) garbage: Vec<u8>,
     /// Added to the right checksum.
     pub(crate) crc_error: u32,

@@ -22,7 +22,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What came back for one request.
 pub(crate) enum Answer<T> {
-    /// A response, and how many bytes stood behind its end.
+    /// A response, and how many bytes followed its end.
     Response(Box<T>, usize),
     /// The broker closed the connection.
     Closed,

@@ -107,12 +107,12 @@ pub(crate) fn read(layout: &str, bytes: &mut Bytes) -> Option<Value> {
         let name = &rest[..end];
         let value = if rest[end..].starts_with(['[', '{']) {
             let count = if rest[end..].starts_with('[') { bytes.try_get_i32().ok()? } else { count(bytes)? };
-            let (inside, behind) = brackets(&rest[end..]);
-            rest = behind.trim_start();
+            let (inside, following) = brackets(&rest[end..]);
+            rest = following.trim_start();
             array(inside, count, bytes)?
         } else {
-            let (kind, behind) = rest[end + 1..].split_once(' ').unwrap_or((&rest[end + 1..], ""));
-            rest = behind.trim_start();
+            let (kind, following) = rest[end + 1..].split_once(' ').unwrap_or((&rest[end + 1..], ""));
+            rest = following.trim_start();
             if kind == "end" {
                 (bytes.try_get_u8().ok()? == 0).then_some(())?;
                 continue;
@@ -171,7 +171,7 @@ fn string(length: i32, bytes: &mut Bytes) -> Option<Value> {
     Some(json!(String::from_utf8_lossy(&text)))
 }
 
-/// What stands inside the brackets at the start of `text`, and behind them.
+/// The text inside the brackets at the start of `text`, and the text after them.
 fn brackets(text: &str) -> (&str, &str) {
     let mut depth = 0;
     let end = text.bytes().position(|byte| {

@@ -159,7 +159,7 @@ pub(crate) fn wrap_bytes(magic: i8, codec: i8, value: &[u8]) -> Message {
     })
 }
 
-/// What stands in the records of an old answer: messages or batches, and how many bytes stand behind the last whole one.
+/// The contents of the records of an old answer: messages or batches, and how many bytes follow the last whole one.
 pub(crate) fn describe(bytes: &Bytes) -> Value {
     let mut rest = bytes.clone();
     let mut messages = Vec::new();
@@ -242,7 +242,7 @@ fn decompress(codec: i8, bytes: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
-/// One block in a frame; the header checksum covers what stands from `checksum_from` on (4: behind the magic number).
+/// One block in a frame; the header checksum covers what stands from `checksum_from` on (4: after the magic number).
 fn lz4_frame(bytes: &[u8], checksum_from: usize) -> Vec<u8> {
     let mut frame = LZ4_MAGIC.to_vec();
     // Version 1, independent blocks; blocks of 64 KiB.

@@ -35,7 +35,7 @@ pub(crate) fn produce(version: i16, acks: i16, topic: Topic<'_>, batches: &[(i32
 /// Has a Produce request wait for all replicas if it waits for the leader: consumers see later what only the leader has, and a
 /// scenario would have to wait for that.
 pub(crate) fn wait_for_replicas(version: i16, body: &mut [u8]) {
-    // The acks stand behind the transactional id, which is there from version 3 on.
+    // The acks follow the transactional id, which is there from version 3 on.
     let acks = match (version, &body[..]) {
         (..3, _) => 0,
         (3..9, [high, low, ..]) => 2 + i16::from_be_bytes([*high, *low]).max(0) as usize,

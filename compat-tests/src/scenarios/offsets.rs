@@ -80,7 +80,7 @@ fn times(context: &mut Context<'_>) -> Outcome {
     let topic = Topic { name: "list-offsets-times", id };
     append(context, topic, 0, &Batch::new(A_TIME, &["0", "1", "2"]))?;
     append(context, topic, 0, &Batch::new(A_TIME + 100, &["3", "4"]))?;
-    // An older time behind a newer one, and a batch whose times go down.
+    // An older time after a newer one, and a batch whose times go down.
     append(context, topic, 0, &Batch::new(A_TIME + 50, &["5"]))?;
     let down = Batch::new(A_TIME + 200, &["6", "7", "8"]).with(|batch| {
         batch.records[1].timestamp_delta = -10;

@@ -272,15 +272,15 @@ fn acks(context: &mut Context<'_>) -> Outcome {
                 response(version),
             )?;
         }
-        // Without acknowledgement the only answer is to the request behind it; an error closes the connection.
+        // Without acknowledgement the only answer is to the request after it; an error closes the connection.
         for (step, topic, set) in
             [("good", "old-acks", &good), ("unknown-topic", "old-none", &good), ("bad-set", "old-acks", &bad)]
         {
             let mut connection = context.connect()?;
             connection.send_body(0, version, 1, &produce(0, topic, &[(0, Some(set.clone()))]).0)?;
-            let behind =
+            let next_answer =
                 connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
-            context.record(format!("v{version}:0:{step}"), json!(behind));
+            context.record(format!("v{version}:0:{step}"), json!(next_answer));
         }
     }
     let mut connection = context.connect()?;

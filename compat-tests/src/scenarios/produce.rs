@@ -46,7 +46,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 pub(crate) const A_TIME: i64 = 1_700_000_000_000;
 
 /// A time of today: one for all clusters of this run, so that equal batches are equal bytes. What lies within
-/// `RUN_TIME_SPAN` behind it is recorded as a distance from it, and no clock that a scenario reads comes there.
+/// `RUN_TIME_SPAN` after it is recorded as a distance from it, and no clock that a scenario reads comes there.
 pub(crate) fn run_time() -> i64 {
     static BEGAN: OnceLock<i64> = OnceLock::new();
     *BEGAN.get_or_init(|| now_ms() - 5 * 3_600_000 - 1_800_000)
@@ -268,7 +268,7 @@ fn acks(context: &mut Context<'_>) -> Outcome {
         let mut connection = context.connect()?;
         context.ask(format!("acks:{acks}"), &mut connection, 9, &produce(9, acks, topic, &[(0, good.clone())]))?;
     }
-    // Without acknowledgement the only answer is to the request behind it; an error closes the connection.
+    // Without acknowledgement the only answer is to the request after it; an error closes the connection.
     for (step, name, partition, batch) in [
         ("good", "produce-acks", 0, &good),
         ("unknown-topic", "produce-acks-none", 0, &good),
@@ -277,8 +277,9 @@ fn acks(context: &mut Context<'_>) -> Outcome {
     ] {
         let mut connection = context.connect()?;
         connection.send(9, &produce(9, 0, Topic { name, id }, &[(partition, batch.clone())]))?;
-        let behind = connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
-        context.record(format!("acks:0:{step}"), json!(behind));
+        let next_answer =
+            connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
+        context.record(format!("acks:0:{step}"), json!(next_answer));
     }
     let mut connection = context.connect()?;
     context.ask("end", &mut connection, 1, &list_offsets("produce-acks", &[(0, -1)]))?;

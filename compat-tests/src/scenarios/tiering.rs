@@ -138,7 +138,7 @@ fn switching_off(context: &mut Context<'_>) -> Outcome {
     record_reads(context, "off-fetch", topic, &[29, 30])
 }
 
-/// Without a limit of time, a segment waits until two others are behind it.
+/// Without a limit of time, a segment waits until two others follow it.
 fn copy_lag(context: &mut Context<'_>) -> Outcome {
     let configs = [("remote.copy.lag.ms", "-1"), ("remote.copy.lag.bytes", "1000000")];
     let topic = filled_topic(context, "tiering-lag", &configs)?;

@@ -57,7 +57,7 @@ impl JavaClient {
     }
 }
 
-/// The numbers behind a word.
+/// The numbers after a word.
 fn numbers(line: &str, word: &str) -> Option<Vec<i64>> {
     line.strip_prefix(word)?.split(' ').map(|number| number.parse().ok()).collect()
 }

@@ -124,11 +124,11 @@ fn long_transaction(site: &Site<'_>, load: &mut Load, round: usize) -> Outcome<T
         producer.send(record.partition(*partition)).map_err(|(error, _)| error)?;
     }
     producer.flush(PATIENCE)?;
-    let behind_its_records = site.offset(TOPIC, 0, LATEST)?;
+    let end_of_its_records = site.offset(TOPIC, 0, LATEST)?;
 
     load.write(3 * SEGMENT_BYTES);
     load.until_written()?;
-    if site.offset(TOPIC, 0, LATEST_TIERED)? + 1 >= behind_its_records {
+    if site.offset(TOPIC, 0, LATEST_TIERED)? + 1 >= end_of_its_records {
         return Err("records of an open transaction are tiered".into());
     }
 
@@ -137,7 +137,7 @@ fn long_transaction(site: &Site<'_>, load: &mut Load, round: usize) -> Outcome<T
     } else {
         producer.abort_transaction(PATIENCE)?;
     }
-    site.until_offset(TOPIC, 0, EARLIEST_LOCAL, behind_its_records)?;
+    site.until_offset(TOPIC, 0, EARLIEST_LOCAL, end_of_its_records)?;
     Ok(transaction)
 }
 

@@ -92,7 +92,7 @@ impl Batches {
         }
     }
 
-    /// Returns the offset behind the last whole batch.
+    /// Returns the offset after the last whole batch.
     fn note(&mut self, partition: i32, asked: i64, mut bytes: Bytes) -> Result<i64, String> {
         if let Some(base) = records::bad_checksum(&bytes) {
             return Err(format!("the batch at {base} is damaged"));

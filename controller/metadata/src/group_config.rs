@@ -1,6 +1,6 @@
 //! The configuration of groups: definitions, checks, and what is in force.
 //!
-//! A group's own value goes before the broker's, which holds for all groups and has the same name behind `group.`. It must lie
+//! A group's own value goes before the broker's, which holds for all groups and has the same name after `group.`. It must lie
 //! within the broker's bounds when it is set; coordinators cut it to them, for they may have changed since.
 //! Source: `GroupConfig`, `ConfigHelper.createGroupConfigEntry`.
 

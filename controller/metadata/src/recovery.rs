@@ -17,7 +17,7 @@ use crate::record::{MirrorRecord, NO_LEADER, PartitionRecord, ProducerIdsRecord,
 pub const EPOCH_LEAP: i32 = 1_000_000;
 /// How far producer ids and the metadata offset leap. Broker epochs are offsets.
 const ID_LEAP: i64 = 1_000_000_000;
-/// The lost metadata may have had a cut-over, and the copy must not go on behind the records of this cluster's producers.
+/// The lost metadata may have had a cut-over, and the copy must not go on after the records of this cluster's producers.
 const MIRROR_IN_DOUBT: &str = "The metadata was recovered, and may lack a cut-over of this topic. If it was cut over, run --stop \
                                with --force, and never --recover. Otherwise run --resume.";
 
@@ -37,7 +37,7 @@ pub struct Recovered {
     pub lost: Vec<Name>,
 }
 
-/// Leaves the brokers in `gone` behind. `founder` is the new identity, which the disks of the old quorum do not have.
+/// Drops the brokers in `gone`. `founder` is the new identity, which the disks of the old quorum do not have.
 pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid) -> Recovered {
     let (mut in_sync, mut behind, mut lost) = (Vec::new(), Vec::new(), Vec::new());
     let mut records = image.records();

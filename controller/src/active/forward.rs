@@ -101,7 +101,7 @@ fn may_send_again(operation: &Operation, error: &SubmitError) -> bool {
     }
 }
 
-/// Whether a broker asks this for itself. It has few such requests at a time, and they must not wait behind its clients'.
+/// Whether a broker asks this for itself. It has few such requests at a time, and they must not wait for those of its clients.
 fn is_of_broker(operation: &Operation) -> bool {
     matches!(
         operation,

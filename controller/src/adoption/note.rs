@@ -70,7 +70,7 @@ pub(super) struct Note {
     pub(super) facts: Facts,
     /// The node that has proposed the choice which this process has checked, and that choice.
     pub(super) checked: Option<(i32, Digest)>,
-    /// The choice that is on this node's disk, behind the guard.
+    /// The choice that is on this node's disk, protected by the guard.
     pub(super) marked: Option<Digest>,
     /// Whether the node has finished. Without a mark it has nothing to move, and agrees to any choice.
     pub(super) is_done: bool,

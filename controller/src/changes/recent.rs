@@ -19,7 +19,7 @@ struct Applied {
 pub(crate) struct Recent(VecDeque<Applied>);
 
 impl Recent {
-    /// Notes an entry and the offset behind its last record.
+    /// Notes an entry and the offset after its last record.
     pub(crate) fn add(&mut self, index: u64, end_offset: i64, at: Instant) {
         if self.0.back().is_some_and(|last| last.index + 1 != index) {
             // A snapshot took the place of what was between.
@@ -31,7 +31,7 @@ impl Recent {
         self.0.push_back(Applied { index, end_offset, at });
     }
 
-    /// The offset behind an entry. One that is not applied yet, or not remembered, is taken for one record.
+    /// The offset after an entry. One that is not applied yet, or not remembered, is taken for one record.
     pub(crate) fn end_offset(&self, index: Option<u64>) -> i64 {
         let (Some(index), Some(first), Some(last)) = (index, self.0.front(), self.0.back()) else { return 0 };
         if index < first.index {
@@ -67,6 +67,6 @@ mod tests {
         assert_eq!(ends, [49, 50, 58, 60, 61]);
         assert_eq!([4, 6, 8].map(|index| recent.applied_at(index)), [Some(at(5)), Some(at(6)), None]);
         recent.add(20, 100, at(20));
-        assert_eq!(recent.end_offset(Some(7)), 87, "behind a snapshot");
+        assert_eq!(recent.end_offset(Some(7)), 87, "after a snapshot");
     }
 }

@@ -69,7 +69,7 @@ pub(crate) async fn join(peers: &Arc<Peers>, pool: &Pool, member: NodeId, role: 
     answers.lock().keys().for_each(|id| peers.refusals.withdraw(&peers.name(*id)));
 }
 
-/// Asks behind `controller.quorum.bootstrap.servers`, again and again.
+/// Asks the nodes at `controller.quorum.bootstrap.servers`, again and again.
 async fn find_controllers(peers: &Arc<Peers>) {
     loop {
         match peers::find(peers).await {

@@ -39,7 +39,7 @@ enum Step {
 #[derive(Default)]
 struct Model {
     acknowledged: View,
-    /// Written behind them, in order; any first part of it may survive.
+    /// Written after them, in order; any first part of it may survive.
     written: Vec<Frame>,
     snapshot: Option<LogId>,
     /// The snapshot that was being written.
@@ -336,7 +336,7 @@ fn an_error_of_the_disk_is_final() {
 
 /// A segment that was dropped held entries that its successor's header did not know as purged yet; the purge stood further back in the successor.
 #[test]
-fn opens_when_the_purge_stands_behind_the_entries_of_the_oldest_segment() {
+fn opens_when_the_purge_is_past_the_entries_of_the_oldest_segment() {
     let disk = SimDisk::new(0);
     let mut log = log_on(&disk, 200, 5);
     log.write(&[Frame::Purge(id(1, 0))]).unwrap();

@@ -6,7 +6,8 @@
 //!
 //! The checksum covers the number of the file and the position of the frame too: a frame is valid at the place it was written for, nowhere else.
 //! `synced` says how many bytes of this file were durable before this frame was written. So recovery can tell a torn tail from a broken middle: if a valid
-//! frame behind a broken one says that the broken place had been durable, acknowledged bytes are lost, and that is never cut away in silence.
+//! frame after a broken one says that the broken place had been durable, acknowledged bytes are lost, and that is never cut
+//! away in silence.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -78,7 +79,7 @@ pub(crate) enum Frame {
     Segment(Marks),
     Vote(Vote),
     Entry(Entry),
-    /// Every entry behind this one is withdrawn; `None` withdraws all.
+    /// Every entry after this one is withdrawn; `None` withdraws all.
     Truncate(Option<LogId>),
     /// Every entry up to this one, inclusive, is dropped.
     Purge(LogId),
@@ -207,7 +208,7 @@ pub(crate) struct Found {
     pub(crate) frame: Frame,
     /// Bytes of this file that were durable before this frame was written.
     pub(crate) synced: u64,
-    /// Position behind the frame.
+    /// Position after the frame.
     pub(crate) end: usize,
 }
 
@@ -233,7 +234,7 @@ pub(crate) fn decode(file: u64, bytes: &Bytes, position: usize) -> Option<Found>
     Some(Found { frame: Frame::decode_body(kind, bytes.slice(body_start..end))?, synced, end })
 }
 
-/// Whether a frame behind `position` proves that the byte at `position` had been durable.
+/// Whether a frame after `position` proves that the byte at `position` had been durable.
 pub(crate) fn was_durable(file: u64, bytes: &Bytes, position: usize) -> bool {
     let candidates = bytes.iter().enumerate().skip(position + 1).filter(|(_, byte)| **byte == MAGIC);
     candidates.filter_map(|(at, _)| decode(file, bytes, at)).any(|found| found.synced > position as u64)

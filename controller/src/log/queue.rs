@@ -87,7 +87,7 @@ impl LogQueue {
         waiting.draining.then_some(waiting.batches)
     }
 
-    /// Queues frames behind all that were queued before. Waits only while the queue is full; the callback tells the rest.
+    /// Queues frames after all that were queued before. Waits only while the queue is full; the callback tells the rest.
     pub(crate) async fn push(&self, frames: Vec<Frame>, durability: Durability, callback: Callback) {
         let permit = Arc::clone(&self.room).acquire_owned().await.expect("the semaphore is never closed");
         let start = {

@@ -76,7 +76,7 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// The last entry, or the last purged one if there is none behind it.
+    /// The last entry, or the last purged one if there is none after it.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.entries.back().map(|entry| entry.id).or(self.marks.purged)
     }
@@ -119,7 +119,7 @@ impl View {
         Ok(())
     }
 
-    /// The log has no holes: its first entry stands right behind what was purged.
+    /// The log has no holes: its first entry directly follows what was purged.
     pub(crate) fn check(&self) -> Result<(), String> {
         match (self.marks.purged, self.entries.front()) {
             (Some(purged), Some(first)) if first.id.index != purged.index + 1 => {
@@ -129,7 +129,7 @@ impl View {
         }
     }
 
-    /// The committed hint, but never behind what is there: it may have been written for entries that a crash took.
+    /// The committed hint, but never past the last entry: it may have been written for entries that a crash took.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.marks.committed.min(self.last())
     }
@@ -207,7 +207,7 @@ impl Segments {
         self.reserve.refill(&*self.disk);
     }
 
-    /// Writes frames behind those that are there; they are durable after the next `sync`.
+    /// Writes frames after those that are there; they are durable after the next `sync`.
     pub(crate) fn write(&mut self, frames: &[Frame]) -> Result<(), MetadataLogError> {
         self.guarded(|log| log.try_write(frames))
     }
@@ -328,7 +328,7 @@ impl Segments {
 #[derive(Default)]
 struct Tail {
     end: u64,
-    /// Bytes behind the end must be cut.
+    /// Bytes past the end must be cut.
     torn: bool,
     /// The last frame says that all before it are durable.
     closed: bool,

@@ -11,7 +11,7 @@ pub struct QuorumStatus {
     pub leader: Option<NodeId>,
     /// The Raft term.
     pub leader_epoch: i32,
-    /// Offset behind the last committed entry.
+    /// Offset after the last committed entry.
     pub high_watermark: i64,
     /// Members that vote, ordered by id.
     pub voters: Vec<QuorumReplica>,
@@ -26,7 +26,7 @@ pub struct QuorumReplica {
     pub node: NodeId,
     /// Where it listens for other controllers; empty for a node that is only a broker, or is unregistered.
     pub endpoints: Endpoints,
-    /// Offset behind the last entry that is known to be in its log; -1 if unknown.
+    /// Offset after the last entry that is known to be in its log; -1 if unknown.
     pub log_end_offset: i64,
     /// When it last asked for entries, -1 if unknown; of the leader itself: now.
     pub last_fetch_timestamp: Timestamp,

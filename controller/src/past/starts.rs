@@ -510,7 +510,7 @@ mod tests {
         assert!(restored.is_refused());
     }
 
-    /// A vote that arrived behind the acknowledgement of the new leader's first entry banned a healthy node.
+    /// A vote that arrived after the acknowledgement of the new leader's first entry banned a healthy node.
     #[tokio::test]
     async fn a_late_answer_of_a_running_process_proves_no_loss() {
         let (leader, disk) = (start(1, &empty_disk()), empty_disk());

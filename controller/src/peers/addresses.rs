@@ -171,7 +171,7 @@ pub(crate) enum Found {
     OnlyMyself,
 }
 
-/// Asks behind `controller.quorum.bootstrap.servers` for the controllers of a dynamic quorum.
+/// Asks the nodes at `controller.quorum.bootstrap.servers` for the controllers of a dynamic quorum.
 pub(crate) async fn find(peers: &Arc<Peers>) -> Found {
     if peers.addresses.are_configured() {
         return Found::Others;

@@ -153,7 +153,7 @@ async fn converse(
     answering: &impl Answering,
 ) -> io::Result<()> {
     if let Some(reason) = caller.refusal(peers) {
-        // This node looks behind the addresses in its configuration, and would take a refusal for another controller.
+        // This node probes the addresses in its configuration, and would take a refusal for another controller.
         if hello.from == peers.me {
             return Ok(());
         }
@@ -287,7 +287,7 @@ fn refusal(peers: &Peers, hello: &Hello) -> Option<String> {
         ));
     }
     if hello.to == ANYBODY && hello.from == peers.me {
-        // This node itself, which looks behind the addresses in its configuration.
+        // This node itself, which probes the addresses in its configuration.
         return None;
     }
     if hello.to != me && hello.to != ANYBODY {

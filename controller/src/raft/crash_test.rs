@@ -152,7 +152,7 @@ impl Stored {
         Ok(Self { vote: log.read_vote().await?.map(|vote| from_raft_vote(&vote)), purged, entries })
     }
 
-    /// The index behind the last entry.
+    /// The index after the last entry.
     fn end(&self) -> u64 {
         self.entries.back().map(|entry| entry.id).or(self.purged).map_or(0, |last| last.index + 1)
     }

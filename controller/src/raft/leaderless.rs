@@ -68,7 +68,7 @@ async fn has_leader(node: &RaftNode, within: Duration) -> bool {
     node.leader_heard.is_within(within) || timeout(within, node.is_heard()).await == Ok(true)
 }
 
-/// Asks behind `controller.quorum.bootstrap.servers` while there is no leader. If all controllers have moved, the
+/// Asks the nodes at `controller.quorum.bootstrap.servers` while there is no leader. If all controllers have moved, the
 /// addresses in the metadata log lead nowhere, and only a leader could change them. Runs until it is dropped.
 pub(crate) async fn search(node: &RaftNode, peers: &Arc<Peers>) {
     loop {

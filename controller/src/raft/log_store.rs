@@ -3,7 +3,7 @@
 //! What readers see is a view in memory, bounded by the snapshots that purge it; what is on disk follows through the queue, in the same order. An
 //! append calls back when its entries are durable. A vote returns when it is, with one exception: a vote that only becomes *committed* (same term, same
 //! node) is not worth a sync of its own. If a crash takes that bit, the node wakes up with the same vote uncommitted: it can grant nobody else in that
-//! term, and an entry written under the committed vote stands behind it in the stream, so it cannot survive without it.
+//! term, and an entry written under the committed vote follows it in the stream, so it cannot survive without it.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -79,14 +79,14 @@ impl RaftLog {
         within(&self.view().entries, &range).map(|entry| entry.payload.len() as u64).sum()
     }
 
-    /// The last entry before `end` with more than `bytes` behind it, up to `end`.
+    /// The last entry before `end` with more than `bytes` after it, up to `end`.
     pub(crate) fn last_beyond(&self, bytes: u64, end: u64) -> Option<u64> {
         let view = self.view();
-        let mut behind = 0;
+        let mut bytes_after = 0;
         let before_end = view.entries.iter().rev().skip_while(|entry| entry.id.index >= end);
         let beyond = before_end.skip_while(|entry| {
-            behind += entry.payload.len() as u64;
-            behind <= bytes
+            bytes_after += entry.payload.len() as u64;
+            bytes_after <= bytes
         });
         beyond.map(|entry| entry.id.index).next()
     }

@@ -95,7 +95,7 @@ impl Peer {
         }
     }
 
-    /// The disk behind the last answer, and its start.
+    /// The disk of the node that answered last, and its start.
     fn disk(&self) -> Option<(NodeId, Option<Start>)> {
         self.link.as_ref().map(|link| (link.welcome.node, link.welcome.start))
     }

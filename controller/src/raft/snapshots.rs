@@ -19,7 +19,7 @@ pub(crate) struct SnapshotLimits {
 /// What the newest snapshot lacks.
 #[derive(Debug, Default)]
 struct Unsaved {
-    /// Index behind the last entry that was counted.
+    /// Index after the last entry that was counted.
     counted: u64,
     bytes: u64,
     since: Option<Instant>,

@@ -155,7 +155,7 @@ async fn a_closed_port_ends_no_session_that_the_operator_has_set() {
         broker(controller, id).await;
     }
     end(controllers.remove(leader_of(&controllers))).await;
-    // Each of these changes comes behind a fencing that the new leader would decide at once.
+    // Each of these changes comes after a fencing that the new leader would decide at once.
     for index in 0..20 {
         create_topic(&controllers[0], &format!("topic-{index}")).await;
     }

@@ -6,7 +6,7 @@
 
 use super::{CompressionError, LZ4_MAGIC, read_lz4_frame};
 
-/// Flags and block descriptor stand behind the magic number.
+/// Flags and block descriptor follow the magic number.
 const FLAGS_AT: usize = 4;
 const CONTENT_SIZE_AT: usize = 6;
 const CONTENT_SIZE_BYTES: usize = 8;

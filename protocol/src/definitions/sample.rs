@@ -1,4 +1,4 @@
-//! Sampled messages of any version in the table, and hostile variants of them: for tests, behind the feature `sample`.
+//! Sampled messages of any version in the table, and hostile variants of them: for tests, with the feature `sample`.
 //!
 //! A sample is valid and canonical: what a decoder reads from it, an encoder writes back byte for byte. So tagged
 //! fields are in order and never hold their default. Everything follows from the seed.

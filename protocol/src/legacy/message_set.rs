@@ -89,7 +89,7 @@ pub enum MessageSetError {
     /// 87 INVALID_RECORD: a wrapper without a whole message inside.
     #[error("Found invalid compressed record set with no inner records")]
     NoInnerMessages,
-    /// 87 INVALID_RECORD: a wrapper of magic 1 whose offset is neither 0 nor that of its last message or behind it.
+    /// 87 INVALID_RECORD: a wrapper of magic 1 whose offset is neither 0 nor at least that of its last message.
     #[error(
         "Found invalid wrapper offset in compressed v1 message set, wrapper offset '{wrapper}' is less than the last \
          inner message offset '{last_inner}' and it is not zero."
@@ -229,7 +229,7 @@ impl<'a> MessageView<'a> {
         self.nullable(self.key_at()).map(|(key, _)| key).ok_or(MessageSetError::Structure)
     }
 
-    /// The value, `None` if null. Bytes behind it are ignored, as in Kafka.
+    /// The value, `None` if null. Bytes after it are ignored, as in Kafka.
     ///
     /// # Errors
     /// `Structure`.

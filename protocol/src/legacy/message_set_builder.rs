@@ -53,7 +53,7 @@ impl MessageSetBuilder {
         self.messages.len()
     }
 
-    /// Add a message, behind those before it. Timestamps below -1 cannot be said and become -1.
+    /// Add a message, after those before it. Timestamps below -1 cannot be said and become -1.
     pub fn append(
         &mut self,
         offset: Offset,

@@ -27,7 +27,7 @@ const GROWTH_MAX: usize = 8;
 pub struct DownConverted {
     /// Whole messages; empty if the batches hold nothing that the format can say.
     pub message_set: Vec<u8>,
-    /// The offset behind the last batch that was converted or left out, the wanted offset if there was none. If the
+    /// The offset after the last batch that was converted or left out, the wanted offset if there was none. If the
     /// message set is empty and this lies above the wanted offset, then only from here on there is something to find:
     /// a consumer that is sent nothing would ask for the same offset for ever.
     pub next_offset: Offset,
@@ -84,7 +84,7 @@ pub fn down_convert(
     convert_up_to(batches.len(), batches, target, first_offset, converted_bytes_max)
 }
 
-/// As [`down_convert`] with the size of the message set behind its first batch bounded otherwise.
+/// As [`down_convert`], but `bytes_max` bounds the size of the message set after its first batch.
 fn convert_up_to(
     bytes_max: usize,
     batches: &[u8],

@@ -53,7 +53,7 @@ fn the_time_of_every_record_is_the_appends_with_log_append_time() {
 }
 
 #[test]
-fn names_the_formats_of_old_message_sets_and_goes_on_behind_them() {
+fn names_the_formats_of_old_message_sets_and_goes_on_after_them() {
     let mut bytes = golden("magic-0");
     bytes.extend(golden("magic-1"));
     bytes.extend(golden("none"));

@@ -178,7 +178,7 @@ impl FrameReader {
         if held.is_some() {
             self.keep(if size <= KEPT_BYTES { size.max(self.kept) } else { 0 });
             if self.kept == 0 {
-                // What is behind the frame must not keep its memory alive, however long this connection idles.
+                // What is after the frame must not keep its memory alive, however long this connection idles.
                 self.buffer = BytesMut::from(&self.buffer[..]);
             }
         }
@@ -242,7 +242,7 @@ mod tests {
         frame
     }
 
-    /// The buffer behind a frame is the frame's own memory: once a connection had sent 100 MB, it kept them for as long
+    /// The buffer after a frame is the frame's own memory: once a connection had sent 100 MB, it kept them for as long
     /// as it lived, whatever it sent afterwards.
     #[tokio::test]
     async fn a_large_frame_takes_its_memory_along() {

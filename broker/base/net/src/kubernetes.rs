@@ -102,7 +102,7 @@ impl Api {
         self.answer(request.content_type(JSON).send(options.to_string()))
     }
 
-    /// Always puts a slash behind the port, so that no path can name another host.
+    /// Always puts a slash after the port, so that no path can name another host.
     fn url(&self, path: &str) -> String {
         format!("{}/{}", self.origin, path.trim_start_matches('/'))
     }

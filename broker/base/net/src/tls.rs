@@ -34,8 +34,8 @@ const LINGER: Duration = Duration::from_secs(1);
 pub struct TlsFailure(String);
 
 impl TlsFailure {
-    /// The failure behind an error; `None` if the connection merely broke.
-    pub fn behind(error: &io::Error) -> Option<&Self> {
+    /// The TLS failure inside an error; `None` if the connection merely broke.
+    pub fn find_in(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
 }

@@ -167,7 +167,7 @@ impl Bucket for S3 {
     }
 }
 
-/// Goes on behind an object that is refused, such as one under a legal hold.
+/// Goes on after an object that is refused, such as one under a legal hold.
 fn delete(client: &AmazonS3, names: &[String], may_be_missing: bool) -> Result<(), StoreError> {
     let paths: Vec<_> = names.iter().map(|name| Ok(Path::parse(name)?)).collect();
     let mut outcomes = client.delete_stream(stream::iter(paths).boxed());

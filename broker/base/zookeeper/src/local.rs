@@ -92,7 +92,7 @@ impl LocalRosters {
         }
 
         let mut stopped = 0;
-        for name in names_behind(&self.home, &self.prefix)? {
+        for name in names_after(&self.home, &self.prefix)? {
             let started = self.home.join(format!("{}{name}", self.prefix)).join(STARTED);
             stopped += usize::from(if_found(fs::remove_file(started))?.is_some());
         }
@@ -144,7 +144,7 @@ impl LocalSession {
     pub(crate) async fn children(&self, path: &str) -> io::Result<Vec<String>> {
         let _lock = self.lock().await?;
         let mut children = Vec::new();
-        for name in names_behind(&self.rosters.folder(self.port), &file_name(&format!("{path}/")))? {
+        for name in names_after(&self.rosters.folder(self.port), &file_name(&format!("{path}/")))? {
             if !name.contains('%') && read(&self.file(&format!("{path}/{name}")))?.is_some() {
                 children.push(name);
             }
@@ -243,7 +243,7 @@ fn replace(path: &Path, content: &[u8]) -> io::Result<File> {
 
 /// A running node would restore its roster, but a new node could found a cluster first.
 fn remove_znodes_unless_used(folder: &Path) -> io::Result<()> {
-    let files: Vec<PathBuf> = names_behind(folder, "%")?.iter().map(|name| folder.join(format!("%{name}"))).collect();
+    let files: Vec<PathBuf> = names_after(folder, "%")?.iter().map(|name| folder.join(format!("%{name}"))).collect();
     for file in &files {
         if read(file)?.is_some_and(|znode| znode.owner.is_some()) {
             return Ok(());
@@ -253,7 +253,7 @@ fn remove_znodes_unless_used(folder: &Path) -> io::Result<()> {
 }
 
 /// The rest of each name in the folder that begins with `prefix`, in order.
-fn names_behind(folder: &Path, prefix: &str) -> io::Result<Vec<String>> {
+fn names_after(folder: &Path, prefix: &str) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder)? {
         names.extend(entry?.file_name().to_str().and_then(|name| name.strip_prefix(prefix)).map(str::to_owned));

@@ -50,7 +50,7 @@ impl Shell {
         let _ = writeln!(self.stdout, "{text}");
     }
 
-    /// Prints a line on standard error, behind all that was said before.
+    /// Prints a line on standard error, after all that was said before.
     pub(crate) fn complain(&mut self, text: impl Display) {
         self.flush();
         let _ = writeln!(io::stderr(), "{text}");

@@ -1,6 +1,6 @@
 //! Output in columns.
 
-/// A value with blanks behind it, as wide as its column. (`format!` knows no column wider than 65,535.)
+/// A value with blanks after it, as wide as its column. (`format!` knows no column wider than 65,535.)
 pub(crate) fn padded(value: &str, width: usize) -> String {
     format!("{value}{}", " ".repeat(width.saturating_sub(value.chars().count())))
 }

@@ -157,7 +157,7 @@ impl<S: Shard> Outcome<S> {
     }
 }
 
-/// The state behind one partition of an internal topic.
+/// The state of one partition of an internal topic.
 pub trait Shard: Sized + Send + Sync + 'static {
     /// What can be asked.
     type Request: Send + 'static;

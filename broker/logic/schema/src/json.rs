@@ -171,7 +171,7 @@ fn write_string(out: &mut fmt::Formatter<'_>, mut text: &str) -> fmt::Result {
     out.write_char('"')
 }
 
-/// The letter behind a backslash, and what it stands for.
+/// The letter after a backslash, and what it stands for.
 const ESCAPES: [(u8, u8); 8] =
     [(b'"', b'"'), (b'\\', b'\\'), (b'/', b'/'), (b'b', 8), (b'f', 12), (b'n', b'\n'), (b'r', b'\r'), (b't', b'\t')];
 

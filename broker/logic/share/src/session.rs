@@ -40,7 +40,7 @@ struct Session {
     next_epoch: i32,
     /// For each partition, whether the next answer must name it even without records.
     partitions: BTreeMap<PartitionId, bool>,
-    /// The next fetch begins behind the partition that was served first, so that each gets the turn in which a large batch fits.
+    /// The next fetch begins after the partition that was served first, so that each gets the turn in which a large batch fits.
     served_first: Option<PartitionId>,
     /// Whether the present fetch has served a partition.
     has_served: bool,
@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(["f", "g", "h"].map(|group| sessions.has_group(&group.into())), [false, true, false]);
     }
 
-    /// Fetches began behind the last partition with records. Between two busy ones, a large batch never came first.
+    /// Fetches began after the last partition with records. Between two busy ones, a large batch never came first.
     #[test]
     fn partitions_take_turns() {
         let mut sessions = Sessions::default();

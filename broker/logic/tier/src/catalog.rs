@@ -51,7 +51,7 @@ pub struct Catalog {
     pub end: Offset,
     end_epoch: LeaderEpoch,
     pages: Vec<Page>,
-    /// Those that end behind `start`, the oldest first.
+    /// Those that end after `start`, the oldest first.
     pub segments: Vec<Segment>,
 }
 
@@ -140,7 +140,7 @@ impl Manifest {
 }
 
 impl Catalog {
-    /// The segments that end behind `offset`.
+    /// The segments that end after `offset`.
     pub fn from(&self, offset: Offset) -> &[Segment] {
         &self.segments[self.segments.partition_point(|segment| segment.extent.end <= offset)..]
     }
@@ -188,7 +188,7 @@ impl Catalog {
         self.end >= earlier.end && earlier.segments.last().is_none_or(has)
     }
 
-    /// Without the segments behind `end`, which is the end of `tier` or lies behind it. `tier` is an earlier state of the same tier.
+    /// Without the segments after `end`, which is at or past the end of `tier`. `tier` is an earlier state of the same tier.
     #[must_use]
     pub fn back_to(&self, tier: &Tier, end: Offset) -> Catalog {
         let segments = self.segments[..self.segments.len() - self.from(end).len()].to_vec();

@@ -119,7 +119,7 @@ impl SegmentIndex {
         })
     }
 
-    /// The number of the chunk with the first batch that ends behind `offset`.
+    /// The number of the chunk with the first batch that ends after `offset`.
     pub fn chunk_of(&self, offset: Offset) -> u32 {
         self.chunks.partition_point(|chunk| chunk.end <= offset) as u32
     }

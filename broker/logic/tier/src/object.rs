@@ -39,7 +39,7 @@ pub struct ObjectId {
 /// What an object contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// The pages, and the segments behind them.
+    /// The pages, and the segments after them.
     Manifest,
     /// A fixed number of segments.
     Page,

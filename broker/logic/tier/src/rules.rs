@@ -66,7 +66,7 @@ pub fn check_successor(tier: &Tier, next: &Catalog, last_stable_offset: Offset) 
     Ok(())
 }
 
-/// The log start after `retention.*`. `local` are the segments behind the end of the tier, so no byte counts twice.
+/// The log start after `retention.*`. `local` are the segments after the end of the tier, so no byte counts twice.
 ///
 /// `tiered` may be the two extents of the manifest's summary. The result is then never higher than with all segments.
 pub fn retained_start(

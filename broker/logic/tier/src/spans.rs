@@ -30,7 +30,7 @@ impl Span {
         milena_protocol::checksum::crc32c(bytes) == self.checksum
     }
 
-    /// The place in the chunk of the first batch that ends behind `offset`. `bytes` are those of the span.
+    /// The place in the chunk of the first batch that ends after `offset`. `bytes` are those of the span.
     pub fn find(&self, bytes: &[u8], offset: Offset) -> Option<Range<usize>> {
         let mut position = self.bytes.start;
         batch_headers(bytes).find_map(|header| {
@@ -58,7 +58,7 @@ impl Spans {
         Self(spans)
     }
 
-    /// The span with the first batch that ends behind `offset`.
+    /// The span with the first batch that ends after `offset`.
     pub fn holding(&self, offset: Offset) -> Option<&Span> {
         self.0.get(self.0.partition_point(|span| span.end <= offset))
     }

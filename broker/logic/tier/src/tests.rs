@@ -237,7 +237,7 @@ fn only_a_log_that_skips_tiered_records_needs_their_producers() {
     );
 }
 
-/// A log that started behind the metadata's tiered end left a gap, and the whole tier was deleted for it.
+/// A log that started after the metadata's tiered end left a gap, and the whole tier was deleted for it.
 #[test]
 fn a_catalog_goes_back_only_as_far_as_the_log_needs() {
     let earlier = Tier { start: 0, manifest: Store::with_segments(2).catalog.summary(), ..Tier::NONE };

@@ -2,7 +2,7 @@
 //!
 //! Kafka reads the file with `java.util.Properties`, and so does this module where Kafka finds a key that it knows. What
 //! an editor, a shell or a spreadsheet added is understood where only one meaning is possible, each time with a
-//! warning that names the line and the cure: a byte-order mark, UTF-16, `export node.id=1`, `Node.Id`, a blank behind
+//! warning that names the line and the cure: a byte-order mark, UTF-16, `export node.id=1`, `Node.Id`, a blank after
 //! the backslash of a continued line. A line that may mean two things is refused, and so is a file without any key of
 //! a broker.
 
@@ -154,7 +154,7 @@ fn cure_of_foreign_file(entries: &[Entry]) -> &'static str {
 enum Encoding {
     /// No mark, so as Kafka reads it.
     Latin1,
-    /// As Kafka reads it, behind the mark of UTF-8.
+    /// As Kafka reads it, after a UTF-8 byte-order mark.
     Marked,
     Utf16,
 }
@@ -215,7 +215,7 @@ fn continue_lines(text: &[u16]) -> Result<(Vec<u16>, Vec<usize>), usize> {
     Ok((mended, continued))
 }
 
-/// What a line is that stands behind a backslash and a blank.
+/// The role of a line that follows a backslash and a blank.
 enum Role {
     /// A key that is known, a comment, or nothing.
     Entry,

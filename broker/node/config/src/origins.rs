@@ -37,7 +37,7 @@ impl Origins {
         self.0.insert(key.to_owned(), Origin::Override);
     }
 
-    /// The place of a key, as it is said behind the key: ` in line 3 of server.properties`.
+    /// The place of a key, as printed after the key: ` in line 3 of server.properties`.
     pub(super) fn place(&self, key: &str) -> String {
         match self.0.get(key) {
             Some(Origin::Line { number, file }) => format!(" in line {number} of {file}"),

@@ -19,7 +19,7 @@ pub(super) const MANAGERS: &[&str] = &[
 const PREFIX: &str = "remote.log.storage.manager.impl.prefix";
 const CACHE_BYTES: u64 = 1 << 30;
 
-/// The keys behind the prefix that are read.
+/// The keys after the prefix that are read.
 const KEYS: [&str; 25] = [
     "dir",
     "encryption.enabled",

@@ -14,7 +14,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     ("an identity provider is asked with a client secret", &["sasl.oauthbearer.assertion."]),
 ];
 
-/// The key about SASL that a name stands for, behind the prefixes of a listener and a mechanism.
+/// The key about SASL that a name stands for, after the prefixes of a listener and a mechanism.
 pub(super) fn sasl_key(name: &str) -> Option<&str> {
     let name = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, key)| key);
     let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];

@@ -24,7 +24,7 @@ pub async fn start_mirror_at(
         return Err(Refusal::OffsetOutOfRange.into());
     }
 
-    // The tier comes first. A log that starts behind its tier looks as if it had lost segments.
+    // The tier comes first. A log that starts after its tier looks as if it had lost segments.
     if base_offset > 0 && is_tiered(node, partition) {
         Box::pin(commit_start(node, partition, leader_epoch, (base_offset, leader_epoch))).await?;
     }

@@ -115,7 +115,7 @@ pub struct Log {
     closed_unsynced: Offset,
     last_flush_time: Timestamp,
     unsynced: UnsyncedFiles,
-    /// Grows when the log is cut: a sync that began before proves nothing about what was written behind the cut since.
+    /// Grows when the log is cut: a sync that began before proves nothing about what was written after the cut since.
     truncations: u64,
     producers: ProducerState,
     /// Offsets of the `.snapshot` files.

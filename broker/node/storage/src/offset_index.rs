@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_behind_the_entries_are_not_entries() {
+    fn zeros_after_the_entries_are_not_entries() {
         let mut bytes = encoded(&[(9, 100), (19, 200)]);
         bytes.extend([0; 80]);
         assert_eq!(valid_entries(&bytes), 2);

@@ -48,7 +48,7 @@ impl OpenLog {
         self.first_dirty_offset.is_some() || self.config.cleanup_policy.compact
     }
 
-    /// Whether a hole behind the recovery point may be the work of compaction, and not of a power cut.
+    /// Whether a hole after the recovery point may be the work of compaction, and not of a power cut.
     ///
     /// The policy alone does not tell: it may have changed while closed segments were not synced. It decides only for a log
     /// without a recovery point, which an operator may have copied here.

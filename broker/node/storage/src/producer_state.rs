@@ -84,7 +84,7 @@ impl ProducerState {
         self.reach(offset);
     }
 
-    /// The log has come to `offset`. Forgets the source's producers if that is the first time at or behind the stop offset.
+    /// The log has come to `offset`. Forgets the source's producers if that is the first time at or after the stop offset.
     pub(crate) fn reach(&mut self, offset: Offset) {
         if self.stop_offset.take_if(|stop_offset| offset >= *stop_offset).is_some()
             && !planted::is(Bug::KeepSourceProducers)

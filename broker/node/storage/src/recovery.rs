@@ -1,11 +1,12 @@
 //! Opening a partition directory: what a crash left is put right, then the log's state is read.
 //!
-//! After a clean stop only the tail behind the last index entry is walked. After any other stop the segments from the one that holds the recovery point on
-//! are read whole: every checksum is verified, the log is cut at the first bad batch, indexes, leader epochs and producer state are made anew. Below the
-//! recovery point nothing is ever cut: those bytes were on stable storage, so that a bad batch there is a failing disk and the log is not opened.
-//! Opening changes nothing that opening again would not change in the same way; a crash at any moment of it is harmless.
-//! `cut` sets aside what follows the damage, `leftovers` finishes what was interrupted, `overflow` renames what an earlier release misnamed,
-//! `rebuild` verifies a segment, `snapshots` finds where producer state starts. Source: `LogLoader`.
+//! After a clean stop only the tail after the last index entry is walked. After any other stop the segments from the one
+//! that holds the recovery point on are read whole: every checksum is verified, the log is cut at the first bad batch,
+//! indexes, leader epochs and producer state are made anew. Below the recovery point nothing is ever cut: those bytes were
+//! on stable storage, so that a bad batch there is a failing disk and the log is not opened. Opening changes nothing that
+//! opening again would not change in the same way; a crash at any moment of it is harmless. `cut` sets aside what follows
+//! the damage, `leftovers` finishes what was interrupted, `overflow` renames what an earlier release misnamed, `rebuild`
+//! verifies a segment, `snapshots` finds where producer state starts. Source: `LogLoader`.
 
 mod cut;
 mod fits;
@@ -314,7 +315,7 @@ impl Loader<'_> {
     fn recover_tail(&mut self, tail: &mut Tail<'_>) -> Result<Offset, StorageError> {
         let Some(first) = tail.segments.get(tail.first_unflushed) else { return Ok(self.open.log_start_offset) };
         let first_base = first.base_offset();
-        // Snapshots behind this point are made again: the bytes they sum up may be cut.
+        // Snapshots after this point are made again: the bytes they sum up may be cut.
         self.drop_snapshots(tail.snapshots, first_base)?;
         let known = tail.segments.get(..tail.first_unflushed).unwrap_or_default();
         let (state, from) = self.newest_snapshot(tail.snapshots, first_base, known)?;

@@ -35,7 +35,7 @@ pub enum Reason {
     Tiered,
     /// They are a copy that has never taken the place of its log.
     SpareCopy,
-    /// The log starts behind them, the committed manifest does not reach them, or their removal has begun. That had one of the
+    /// The log starts after them, the committed manifest does not reach them, or their removal has begun. That had one of the
     /// other reasons.
     Decided,
     /// The file holds no batches: an index, a snapshot, an empty segment.

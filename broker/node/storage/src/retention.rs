@@ -19,7 +19,7 @@ pub struct SegmentSummary {
 }
 
 /// How many of `segments` (oldest first, the last one is active) are to be deleted. `largest_timestamp` reads the age of a
-/// segment by its number; it is not called for segments behind the first that stays.
+/// segment by its number; it is not called for segments after the first that stays.
 ///
 /// # Errors
 /// Those of `largest_timestamp`.

@@ -200,7 +200,7 @@ fn verify(bytes: &[u8], position: u64, header: BatchHeader) -> Result<ScannedBat
     Ok(ScannedBatch { position, header, batch, bytes: bytes.get(..header.size_in_bytes()).unwrap_or_default() })
 }
 
-/// The header at the start of `bytes`; the branch for old messages lies behind the one that fails for today's batches.
+/// The header at the start of `bytes`; the branch for old messages runs only after parsing as today's format has failed.
 fn header_of(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     match BatchHeader::parse(bytes) {
         Err(BatchError::OldMagic { .. }) => MessageView::peek_batch_header(bytes),

@@ -177,7 +177,7 @@ impl Segment {
     }
 
     /// A new segment with its three empty files; what a crash left under their names is emptied. If it cannot be made, nothing of it stays: the
-    /// segment before it goes on, and an empty one behind would say that the log ends there.
+    /// segment before it goes on, and an empty one after it would say that the log ends there.
     pub(crate) fn create(place: &Arc<Place>, base_offset: Offset, now: Timestamp) -> Result<Segment, DiskError> {
         if let Err(error) = create_files(place, base_offset) {
             for path in [INDEX, TIME_INDEX, LOG].map(|suffix| place.path(base_offset, suffix)) {
@@ -262,7 +262,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Cut what a failed append left behind.
+    /// Cut what a failed append left.
     pub(crate) fn cut_partial_append(&self) -> Result<(), DiskError> {
         let size = self.size();
         let path = self.path(LOG);

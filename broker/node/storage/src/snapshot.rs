@@ -1,8 +1,9 @@
 //! The bytes of `.snapshot`: producer state up to the offset in the file's name, exclusive.
 //!
-//! Big-endian: version i16 = 1, CRC-32C u32 of everything behind it, count i32, then per producer: id i64, epoch i16, last sequence i32, last offset i64,
-//! offset delta i32, timestamp i64, coordinator epoch i32, first offset of the open transaction i64 (-1 if none). Only the last batch of a
-//! producer is kept; the log gives the older ones back. Source: `ProducerSnapshot.json`, `ProducerStateManager.{read,write}Snapshot`.
+//! Big-endian: version i16 = 1, CRC-32C u32 of everything after it, count i32, then per producer: id i64, epoch i16, last
+//! sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32, first offset of the open
+//! transaction i64 (-1 if none). Only the last batch of a producer is kept; the log gives the older ones back. Source:
+//! `ProducerSnapshot.json`, `ProducerStateManager.{read,write}Snapshot`.
 
 use milena_protocol::types::{NO_SEQUENCE, ProducerId};
 

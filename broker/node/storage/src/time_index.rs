@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_behind_the_entries_are_not_entries() {
+    fn zeros_after_the_entries_are_not_entries() {
         let mut bytes = encoded(&[(100, 9), (200, 19)]);
         bytes.extend([0; 120]);
         assert_eq!(valid_entries(&bytes), 2);

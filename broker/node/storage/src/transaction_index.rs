@@ -38,7 +38,7 @@ impl AbortedTransaction {
         let (version, fields) = bytes.split_first_chunk()?;
         let (fields, _) = fields.as_chunks();
         let field = |index: usize| fields.get(index).map(|field| i64::from_be_bytes(*field));
-        // A later version may only add fields behind these.
+        // A later version may only add fields after these.
         (i16::from_be_bytes(*version) >= VERSION).then_some(AbortedTransaction {
             producer_id: field(0)?,
             first_offset: field(1)?,

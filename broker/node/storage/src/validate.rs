@@ -242,7 +242,7 @@ pub fn prepare(
         *records = batch;
         check_message_size(records.len(), config)?;
     } else {
-        // Behind the batch, the request may have bytes that are no whole batch.
+        // After the batch, the request may have bytes that are no whole batch.
         records.truncate(size);
         set_timestamps(records, &walked, config.timestamp_type, now);
     }

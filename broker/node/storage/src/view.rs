@@ -248,8 +248,9 @@ impl LogReader {
             // A consumer with a backlog would otherwise get all later transactions with every answer.
             let mut later = view.segments.iter().skip(view.segment_of(start));
             let is_worth_a_search = *to < segment.size() && later.any(|segment| segment.has_transaction_index());
-            let behind = if is_worth_a_search { segment.indexed_offset_from(*to)? } else { None };
-            let aborted = view.aborted_transactions(start, behind.map_or(*end_offset, |it| it.min(*end_offset)))?;
+            let later_offset = if is_worth_a_search { segment.indexed_offset_from(*to)? } else { None };
+            let aborted =
+                view.aborted_transactions(start, later_offset.map_or(*end_offset, |it| it.min(*end_offset)))?;
             Ok((plan, aborted))
         })
     }
@@ -495,7 +496,7 @@ impl View {
         self.segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
     }
 
-    /// First offset behind a segment.
+    /// First offset after a segment.
     pub(crate) fn end_of(&self, index: usize) -> Offset {
         self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset())
     }

@@ -34,7 +34,7 @@ fn offsets_aside(disk: &SimDisk) -> Vec<i64> {
 }
 
 #[test]
-fn sound_batches_behind_the_damage_lie_aside() {
+fn sound_batches_after_the_damage_lie_aside() {
     let disk = SimDisk::new(1);
     let opener = killed(&disk);
     change(&disk, 2, |bytes| bytes[65] ^= 1);

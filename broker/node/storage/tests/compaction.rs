@@ -355,7 +355,7 @@ fn a_large_batch_is_cleaned_in_small_reads_and_writes() {
 
 /// The second round took the abort for one that was still to come. The tombstone then replaced nothing, and expired.
 #[test]
-fn a_round_that_begins_behind_an_abort_counts_the_producers_next_transaction() {
+fn a_round_that_begins_after_an_abort_counts_the_producers_next_transaction() {
     let disk = SimDisk::new(1);
     let mut log = opener(&disk).open();
     append_batch(&mut log, keyed(&[("deleted", Some("old"))])).unwrap();

@@ -175,7 +175,7 @@ fn check(log: &Log, model: &Model, context: &str) {
     let end = log.log_end_offset();
     let mut written = model.acknowledged.clone();
     written.extend(model.interrupted.iter().cloned());
-    assert!(end as usize <= written.len(), "{context}: the log ends at {end}, behind everything that was written");
+    assert!(end as usize <= written.len(), "{context}: the log ends at {end}, past everything that was written");
     written.truncate(end as usize);
     let is_open = |(offset, record): (usize, &Written)| match record {
         Written::Record { producer: Some(producer), .. } => {

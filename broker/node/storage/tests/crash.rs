@@ -201,7 +201,7 @@ fn after_a_power_cut_everything_synced_is_there() {
 }
 
 /// A follower that is cut back while the machine stops: it holds what it held before the cut, or what the cut left, or a beginning of it that the next cut
-/// finds; never anything else, and never a record behind the cut once the cut was answered.
+/// finds; never anything else, and never a record after the cut once the cut was answered.
 #[test]
 fn a_cut_that_is_interrupted_leaves_a_log_that_can_be_cut_again() {
     for (seed, power) in seeds(0..8).flat_map(|seed| [(seed, false), (seed, true)]) {

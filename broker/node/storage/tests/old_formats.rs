@@ -146,7 +146,7 @@ fn lost_indexes_of_flushed_segments_are_made_anew() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_behind_the_last_whole_message() {
+fn a_torn_tail_is_cut_after_the_last_whole_message() {
     for base in [0, 20] {
         let disk = disk_with(|name| name.starts_with(&format!("{base:020}")));
         let bytes = log_of(base);
@@ -227,7 +227,7 @@ fn a_timestamp_in_a_wrapper_is_the_records_own_unless_the_broker_set_it() {
 }
 
 #[test]
-fn writing_goes_on_behind_old_segments() {
+fn writing_goes_on_after_old_segments() {
     for clean_shutdown in [true, false] {
         let disk = disk_with(|_| true);
         let mut log = Opener { clean_shutdown, ..opener(&disk) }.open();

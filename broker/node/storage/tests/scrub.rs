@@ -557,7 +557,7 @@ fn a_log_that_a_start_refuses_is_mended_for_the_next_one() {
 }
 
 #[test]
-fn a_refused_compacted_log_gets_no_hole_behind_its_recovery_point() {
+fn a_refused_compacted_log_gets_no_hole_after_its_recovery_point() {
     let (mut replica, source, _) = pair(1, true);
     let path = replica.files("log").swap_remove(1);
     let recovery_point = batches(&replica.disk.bytes(&path).unwrap()).flatten().nth(3).unwrap().header().base_offset;

@@ -28,7 +28,7 @@ pub(super) const REMEDY: &str = "Set KAFKA_LOG_DIRS to the directory of this nod
 /// The cluster id that Apache's image falls back to.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// Data is never left behind, and only a variable puts new data where it ends with the container.
+/// Data is never abandoned, and only a variable puts new data where it ends with the container.
 pub(super) fn choose(setup: &mut Setup) -> Result<(), String> {
     if setup.variable("KAFKA_LOG_DIRS").is_some() || configured(setup).iter().any(|dir| is_formatted(setup, dir)) {
         return Ok(());

@@ -166,7 +166,7 @@ impl Setup {
         file.strip_prefix('/').map_or_else(|| file.into(), |below| self.root.join(below))
     }
 
-    /// The text of a file without the line ends behind it, as `$(cat file)` gives it.
+    /// The text of a file without its trailing line ends, as `$(cat file)` gives it.
     pub(super) fn read(&self, file: &str) -> Result<String, String> {
         let text = fs::read_to_string(self.path(file)).map_err(|error| format!("cannot read {file}: {error}"))?;
         Ok(text.trim_end_matches(['\r', '\n']).to_owned())

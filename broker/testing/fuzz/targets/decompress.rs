@@ -50,7 +50,7 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
         }
         if codec == Codec::Snappy {
             let raw = compress(codec, Level::DEFAULT, &text).expect("memory is enough");
-            // Without the framing: the block behind the magic, the versions and the block's length.
+            // Without the framing: the block after the magic, the versions and the block's length.
             seeds.push(("snappy-raw".to_owned(), [&[codec.id(), 20][..], &raw[20..]].concat()));
         }
     }

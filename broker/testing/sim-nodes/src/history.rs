@@ -99,7 +99,7 @@ impl History {
         }
     }
 
-    /// Behind the last record that a client knows of.
+    /// After the last record that a client knows of.
     pub(crate) fn end(&self, partition: i32) -> i64 {
         let read = self.read.range((partition, 0)..(partition + 1, 0)).next_back().map(|((_, offset), _)| *offset);
         let acknowledged =

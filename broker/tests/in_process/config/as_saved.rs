@@ -45,7 +45,7 @@ fn utf_16_with_a_mark_is_read_and_without_one_refused() {
 }
 
 #[test]
-fn a_blank_behind_a_continuation_backslash_does_not_cost_a_disk() {
+fn a_blank_after_a_continuation_backslash_does_not_cost_a_disk() {
     let warning = "line 7 of FILE ends in a backslash and a blank: line 8 is taken as its continuation, but Kafka takes \
                    it as a key of its own; remove the blank";
     let config = understood(

@@ -11,7 +11,7 @@ use milena::config::{Advertised, Bind, Endpoint, Loaded, ServerConfig, Sources, 
 const BASE: &str = "process.roles=broker,controller | node.id=1 | controller.listener.names=CONTROLLER | \
                     listeners=PLAINTEXT://:9092,CONTROLLER://:9093 | controller.quorum.voters=1@localhost:9093";
 
-/// A file that Kafka starts with, too; a case puts its own lines before it or behind it.
+/// A file that Kafka starts with, too; a case puts its own lines before it or after it.
 const COMPLETE: &str = "node.id=7
 listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093
 controller.listener.names=CONTROLLER

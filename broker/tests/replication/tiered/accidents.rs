@@ -54,7 +54,7 @@ impl Cluster {
     }
 }
 
-/// The replica got in sync and led. It moved the log start behind its gap, and all tiered records were deleted.
+/// The replica got in sync and led. It moved the log start past its gap, and all tiered records were deleted.
 #[test]
 fn a_follower_that_lacks_a_segment_copies_it_before_it_is_in_sync() {
     let mut cluster = Cluster::tiered(&[1, 2]);

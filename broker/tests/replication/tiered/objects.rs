@@ -28,7 +28,7 @@ impl Cluster {
     }
 
     /// The same, but the disks have dropped the first segment, and the store has lost the chunk of the second.
-    /// A new replica then begins behind the tier, so only the old ones have that record.
+    /// A new replica then begins after the tier, so only the old ones have that record.
     fn with_last_local_copies() -> (Self, Vec<(PathBuf, Vec<u8>)>) {
         let (cluster, objects) = Self::with_local_copies();
         cluster.alter_config(ConfigResourceType::Topic, "local.retention.bytes", Some("100"));

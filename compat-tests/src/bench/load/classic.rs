@@ -19,7 +19,7 @@ const LEAVE: i16 = 5;
 
 const REBALANCE_IN_PROGRESS: i16 = 27;
 
-/// The group. Behind its members stand those that are none yet.
+/// The group. Its members come first, then the clients that have not joined yet.
 pub(crate) struct Classic<'a> {
     topic: &'a str,
     partitions: usize,
@@ -34,7 +34,7 @@ impl<'a> Classic<'a> {
         Self { topic, partitions, clients, members: 0 }
     }
 
-    /// The first `old` members join again, those behind them have just asked to. Then the leader assigns.
+    /// The first `old` members join again, those after them have just asked to. Then the leader assigns.
     fn rebalance(&mut self, old: usize) -> Outcome {
         let (old, new) = self.clients[..self.members].split_at_mut(old);
         loop {

@@ -13,7 +13,7 @@ use crate::{
 const VERSION: i16 = 1;
 const LEAVING: i32 = -1;
 
-/// The group. Behind its members stand those that are none yet.
+/// The group. Its members come first, then the clients that have not joined yet.
 pub(crate) struct Consumer<'a> {
     topic: &'a str,
     partitions: usize,

@@ -51,7 +51,7 @@ pub(super) fn up_to(nodes: &Nodes<'_>, id: NodeId, topic: &str, partition: i32, 
         let answer = nodes.ask(id, 11, &request.with_isolation_level(READ_COMMITTED))?;
         let row = answer.responses.first().and_then(|topic| topic.partitions.first()).ok_or("Fetch has no row")?;
         let stuck = || format!("node {id} does not serve {topic}-{partition} from {next} to {end}: {row:?}");
-        next = take_committed(row, &mut read).filter(|behind| *behind > next).ok_or_else(stuck)?;
+        next = take_committed(row, &mut read).filter(|end_offset| *end_offset > next).ok_or_else(stuck)?;
     }
     Ok(read)
 }
@@ -75,15 +75,15 @@ fn offset_in(answer: &ListOffsetsResponse) -> Outcome<i64> {
     }
 }
 
-/// Adds the committed records of an answer. Returns the offset behind its last batch, if it has one.
+/// Adds the committed records of an answer. Returns the offset after its last batch, if it has one.
 fn take_committed(row: &PartitionData, read: &mut Vec<Read>) -> Option<i64> {
     let mut to_come: Vec<_> = row.aborted_transactions.iter().flatten().collect();
-    let (mut rest, mut aborted, mut behind) = (row.records.clone()?, BTreeSet::new(), None);
+    let (mut rest, mut aborted, mut end_offset) = (row.records.clone()?, BTreeSet::new(), None);
     while let Some(batch) = describe_batch(&mut rest) {
         let number = |field: &str| batch[field].as_i64();
         let (base, producer, attributes) = (number("base_offset")?, number("producer_id")?, number("attributes")?);
         let (last, records) = (base + number("last_offset_delta")?, batch["records"].as_array()?);
-        behind = Some(last + 1);
+        end_offset = Some(last + 1);
 
         aborted.extend(to_come.extract_if(.., |it| it.first_offset <= last).map(|it| it.producer_id.0));
         if attributes & CONTROL != 0 {
@@ -98,5 +98,5 @@ fn take_committed(row: &PartitionData, read: &mut Vec<Read>) -> Option<i64> {
             }
         }
     }
-    behind
+    end_offset
 }

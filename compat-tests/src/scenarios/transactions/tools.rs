@@ -17,7 +17,7 @@ use crate::{
 };
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
-    // Without verification a client can leave a transaction behind that no coordinator knows.
+    // Without verification a client can leave a transaction that no coordinator knows.
     alone("cli/transactions", &[("transaction.partition.verification.enable", "false")], transactions),
     alone("cli/dump-transactions", &[("transaction.state.log.num.partitions", "1")], dump).about_one_node(),
 ];

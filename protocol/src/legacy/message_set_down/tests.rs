@@ -105,8 +105,8 @@ fn zstd_and_broken_batches_are_errors_only_where_they_come_first() {
     broken[60] = 9;
     for magic in MAGICS {
         assert!(matches!(down_convert(&zstd, magic, 1, 1 << 20), Err(DownConvertError::Zstd)));
-        let behind_a_marker = [marker(0), zstd.clone()].concat();
-        assert!(matches!(down_convert(&behind_a_marker, magic, 0, 1 << 20), Err(DownConvertError::Zstd)));
+        let after_a_marker = [marker(0), zstd.clone()].concat();
+        assert!(matches!(down_convert(&after_a_marker, magic, 0, 1 << 20), Err(DownConvertError::Zstd)));
         assert!(matches!(down_convert(&broken, magic, 1, 1 << 20), Err(DownConvertError::Records(_))));
         for second in [&zstd, &broken] {
             let converted = down_convert(&[&good[..], &second[..]].concat(), magic, 0, 1 << 20).unwrap();

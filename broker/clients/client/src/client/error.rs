@@ -20,7 +20,7 @@ pub struct Error {
 
 /// Codes that tools compare with.
 pub mod code {
-    /// The offset is before the start or behind the end of the partition.
+    /// The offset is before the start or past the end of the partition.
     pub const OFFSET_OUT_OF_RANGE: i16 = 1;
     /// The topic or partition does not exist, or not on this broker.
     pub const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;

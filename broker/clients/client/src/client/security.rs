@@ -40,7 +40,7 @@ fn with_aws_variables(properties: &BTreeMap<String, String>) -> BTreeMap<String,
 
 /// The error for a connection that failed at `what`. A failed authentication is not tried again.
 pub(super) fn connection_error(what: &str, error: &io::Error) -> Error {
-    if let Some(failure) = TlsFailure::behind(error) {
+    if let Some(failure) = TlsFailure::find_in(error) {
         return Error::local("SslAuthenticationException", failure.to_string());
     }
     match error.get_ref().and_then(|inner| inner.downcast_ref::<ClientError>()) {

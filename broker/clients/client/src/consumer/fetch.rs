@@ -61,7 +61,7 @@ pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config
     Fetched { node, link, asked: wanted.into_iter().map(|it| (it.partition, it.position)).collect(), answer }
 }
 
-/// Gives `take` the records from `position` on, without markers and aborted transactions, and moves `position` behind
+/// Gives `take` the records from `position` on, without markers and aborted transactions, and moves `position` past
 /// each of them.
 pub(super) fn read(
     row: &PartitionData,

@@ -69,7 +69,7 @@ pub struct Consumer {
     /// By node; `None` while a request is under way.
     links: BTreeMap<i32, Option<Link>>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
-    /// The last partition that gave records. The next request begins behind it, so that all get their turn.
+    /// The last partition that gave records. The next request begins after it, so that all get their turn.
     last_served: BTreeMap<i32, TopicPartition>,
     unassigned_since: Option<Instant>,
     rebalance_time: Duration,

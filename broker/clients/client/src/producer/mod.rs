@@ -301,7 +301,7 @@ impl Producer {
                 }
             }
         }
-        // A transaction cannot continue behind a failed batch.
+        // A transaction cannot continue after a failed batch.
         if self.config.transactional_id.is_some() {
             self.outcomes.iter().try_for_each(|outcome| outcome.result.clone().map_err(Error::at_once))?;
         }

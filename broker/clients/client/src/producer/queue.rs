@@ -109,7 +109,7 @@ impl Queue {
     pub(super) fn settle(&mut self, answers: Vec<Result<(), Error>>, config: &Config, outcomes: &mut Vec<Outcome>) {
         let (mut kept, mut has_gap) = (0, false);
         for result in answers {
-            let is_behind_a_retry = config.is_idempotent && kept > 0;
+            let follows_a_retry = config.is_idempotent && kept > 0;
             let batch = &mut self.batches[kept];
             let stays = match &result {
                 Ok(()) => false,
@@ -135,7 +135,7 @@ impl Queue {
                     error.is_retriable && batch.failures <= config.retries
                 }
             };
-            if stays || is_behind_a_retry {
+            if stays || follows_a_retry {
                 kept += 1;
             } else if let Some(Batch { records, .. }) = self.batches.remove(kept) {
                 self.sequence = increment_sequence(self.sequence, records.len() as i32);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_behind_a_refused_one_get_a_new_producer_id() {
+    fn batches_after_a_refused_one_get_a_new_producer_id() {
         let sent = vec![(1, 0), (1, 1), (1, 2), (1, 3), (2, 0), (2, 1)];
         assert_eq!(play(&[&[0], &[10, 45, 45], &[0], &[0]]), (sent, vec![0, 10, 0, 0]));
     }

@@ -96,7 +96,7 @@ pub(super) fn classes_in(trace: &str) -> String {
     classes.take(LINES_MAX).collect::<Vec<_>>().join("\n")
 }
 
-/// Divides a line behind the class of its exception. The first part is empty if the line names none.
+/// Divides a line after the class of its exception. The first part is empty if the line names none.
 fn split_class(line: &str) -> (&str, &str) {
     let exception = line.trim_start_matches("Caused by: ");
     let class = exception.split(':').next().unwrap_or_default();

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_found_behind_the_escapes_of_json() {
+    fn a_text_is_found_after_the_escapes_of_json() {
         for (query, is_found) in [("zürich", true), ("a/b", true), (r"Z\u00fc", true), ("zurich", false)] {
             let Ok(Filter::Pattern(pattern)) = Filter::new("", query) else { panic!("{query}") };
             assert_eq!(has_match(&pattern, br#"{"city": "Z\u00fcrich", "path": "a\/b"}"#), is_found, "{query}");

@@ -55,7 +55,7 @@ struct Waiting {
 struct Suspect<'a> {
     group: &'a Committer,
     waiting: Vec<Waiting>,
-    /// The lag of a share group at the last look. It falls if records behind the start offset are finished.
+    /// The lag of a share group at the last look. It falls if records after the start offset are finished.
     share_lag: Option<i64>,
 }
 

@@ -340,7 +340,7 @@ mod tests {
 
     /// `--topic=$UNSET` must not take the next option as its value.
     #[test]
-    fn nothing_behind_an_equal_sign_is_an_empty_value() {
+    fn nothing_after_an_equal_sign_is_an_empty_value() {
         let options = parse("--topic= --list --state= a").unwrap();
         assert_eq!((options.values("topic"), options.has("list"), options.values("state")), (vec![""], true, vec![]));
     }

@@ -35,7 +35,7 @@ const OPTIONS: &[Opt] = &[
     value(&["offset"], "offset", "With --partition, where to begin: a number, earliest or latest (the default)."),
     flag(&["from-beginning"], "Begin with the first record where the group has no offset."),
     value(&["isolation-level"], "level", "read_committed hides open and aborted transactions."),
-    flag(&["skip-message-on-error"], "Continue behind a record that cannot be formatted."),
+    flag(&["skip-message-on-error"], "Continue after a record that cannot be formatted."),
     value(&["consumer.config"], "file", "Deprecated: use --command-config."),
 ];
 
@@ -94,7 +94,11 @@ fn subscription(options: &Options) -> Result<Subscription, End> {
 }
 
 /// The settings of a consumer. `group.id` is there if an option or a property names a group.
-pub(super) fn properties_with_group(options: &Options, old_file_option: &str, shell: &Shell) -> Result<Properties, End> {
+pub(super) fn properties_with_group(
+    options: &Options,
+    old_file_option: &str,
+    shell: &Shell,
+) -> Result<Properties, End> {
     let mut properties = shell.file_of(options, "command-config")?;
     let in_file = properties.0.remove("group.id");
     properties.set_pairs(options.values("command-property"));

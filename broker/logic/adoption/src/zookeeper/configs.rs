@@ -14,7 +14,7 @@ use crate::adopt::REMOVED_IN_KAFKA_4;
 
 /// Stands for all brokers, users, client ids or addresses. A user of this name is URL-encoded.
 const DEFAULT: &str = "<default>";
-/// Kafka encrypts these keys of brokers, also behind a listener's prefix (`DynamicBrokerConfig.isPasswordConfig`).
+/// Kafka encrypts these keys of brokers, also after a listener's prefix (`DynamicBrokerConfig.isPasswordConfig`).
 const PASSWORDS: [&str; 7] = [
     "sasl.jaas.config",
     "ssl.key.password",

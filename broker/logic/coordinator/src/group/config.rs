@@ -25,7 +25,7 @@ impl fmt::Display for GroupKind {
     }
 }
 
-/// The keys that each kind has behind its name.
+/// The keys that each kind has after its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_field_names, reason = "named as their keys")]
 pub(super) struct GroupConfig {

@@ -1,4 +1,4 @@
-//! Groups and their committed offsets: the shard behind one partition of `__consumer_offsets`.
+//! Groups and their committed offsets: the shard of one partition of `__consumer_offsets`.
 //!
 //! A group is classic (JoinGroup, SyncGroup: its leader assigns) or the coordinator assigns: a consumer group (KIP-848), a
 //! share group (KIP-932) or a streams group (KIP-1071). Offsets are kept beside them, and for names that are no group at all. A decision works on a copy of one group and puts it back as a

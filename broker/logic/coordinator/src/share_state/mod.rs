@@ -1,4 +1,4 @@
-//! The share coordinator (KIP-932): the shard behind one partition of `__share_group_state`.
+//! The share coordinator (KIP-932): the shard of one partition of `__share_group_state`.
 //!
 //! It stores which records of a share-partition are finished, and how often the others were delivered. The group coordinator
 //! initializes and deletes that state. The leader of the partition reads and writes it.

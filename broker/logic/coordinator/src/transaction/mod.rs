@@ -1,4 +1,4 @@
-//! Transactions: the shard behind one partition of `__transaction_state`.
+//! Transactions: the shard of one partition of `__transaction_state`.
 //!
 //! ```text
 //!           AddPartitions            EndTxn                 markers written

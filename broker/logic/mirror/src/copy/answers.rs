@@ -200,7 +200,7 @@ impl PartitionCopy {
         if at < local.end && !local.is_empty() {
             let last = local.end - 1;
             self.diverge(ask, format!(
-                "the source has other records than this cluster at the offsets {at} to {last}: its batch goes on behind them"
+                "the source has other records than this cluster at the offsets {at} to {last}: its batch goes on after them"
             ));
             return Ok(None);
         }

@@ -366,7 +366,7 @@ fn the_log_start_follows_an_idle_source_but_not_during_a_pause() {
 }
 
 #[test]
-fn a_start_behind_our_end_fails_unless_its_batch_begins_there() {
+fn a_start_past_our_end_fails_unless_its_batch_begins_there() {
     let with_start = |start| {
         let mut world = World::caught_up();
         world.source.push(batch(20, 30, 3));

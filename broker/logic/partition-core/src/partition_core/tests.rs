@@ -313,7 +313,7 @@ fn a_truncation_takes_the_flushed_end_and_the_high_watermark_back() {
     assert_eq!((published.flushed, published.high_watermark), (4, 4));
 }
 
-/// An older copy of a disk went on behind a gap where a tombstone had been, and kept the deleted key.
+/// An older copy of a disk went on after a gap where a tombstone had been, and kept the deleted key.
 #[test]
 fn a_doubted_log_starts_anew_at_a_gap_unless_it_was_in_sync_since() {
     for (isr, expected) in [([2, 3], FollowerAction::StartAt(0)), ([1, 2], FollowerAction::Append)] {

@@ -80,7 +80,7 @@ impl<'a> Call<'a> {
             Route::Id(id, part) => self.by_id(*id, *part)?,
             Route::Guid(guid) => self.by_guid(*guid)?,
             Route::IdsOfGuid(guid) => self.ids_of_guid(*guid)?,
-            Route::Read(subject, read) => self.of_subject(&self.behind_alias(subject)?, read)?,
+            Route::Read(subject, read) => self.of_subject(&self.resolve_alias(subject)?, read)?,
             Route::GetSetting(kind, scope) => Response::ok(self.get_setting(*kind, scope)?),
             Route::Register(subject, offer) => return self.write(self.with_room(self.register(subject, offer))),
             Route::Delete(subject, None) => return self.write(self.delete_subject(subject)),

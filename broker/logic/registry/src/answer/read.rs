@@ -167,7 +167,7 @@ impl<'a> Call<'a> {
         if subject::is_context(subject) {
             return None;
         }
-        let subject = self.behind_alias(subject).ok()?;
+        let subject = self.resolve_alias(subject).ok()?;
         let is_plain = subject::context(&subject).is_empty() && self.request.context.is_none();
         let mut others = self.image.contexts().into_iter().filter(|_| is_plain);
         find(&subject).or_else(|| others.find_map(|context| find(&format!("{context}{subject}"))))

@@ -16,7 +16,7 @@ use crate::subject;
 
 impl<'a> Call<'a> {
     pub(super) fn register(&self, name: &str, offer: &Offer) -> Decision {
-        let subject = &*self.behind_alias(name)?;
+        let subject = &*self.resolve_alias(name)?;
         let sought = self.sought(subject, offer)?;
         let mode = self.mode(subject);
         if let Some(known) = self.known(&sought, offer) {

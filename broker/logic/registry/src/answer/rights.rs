@@ -65,7 +65,7 @@ impl<'a> Call<'a> {
     pub(super) fn answer_if_shared(&self) -> Option<Response> {
         let (Route::Read(subject, _) | Route::Register(subject, _)) = &self.request.route else { return None };
         if !self.image.versions(subject).any(|version| self.is_shared(version))
-            || self.behind_alias(subject).ok()? != *subject
+            || self.resolve_alias(subject).ok()? != *subject
         {
             return None;
         }

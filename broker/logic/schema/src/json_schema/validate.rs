@@ -172,7 +172,7 @@ impl<'a> Validator<'a> {
         Ok(Some(nearest.pop().filter(|_| nearest.is_empty()).unwrap_or_else(none)))
     }
 
-    /// The `type` of a node, also behind a `$ref`.
+    /// The `type` of a node, also through a `$ref`.
     pub(super) fn declared_types(&mut self, nodes: &[Node], mut id: Id) -> Result<Types, TooComplex> {
         for _ in 0..LEVELS_MAX {
             self.spend(1)?;

@@ -1,6 +1,6 @@
 //! The files that clients import without registering them. Each is parsed at its first use.
 //!
-//! `built_in.txt` has their declarations, each file behind a line `# PATH`. They have no options.
+//! `built_in.txt` has their declarations, each file after a line `# PATH`. They have no options.
 //! `MessageOptions` lacks `map_entry`, which is part of the tree instead.
 
 use std::collections::BTreeMap;

@@ -93,7 +93,7 @@ impl<'a> Resolver<'a> {
         }
 
         let mut members = self.decode(of, &[Raw::Bytes(&options.bytes)], 1)?;
-        // `protoc` leaves an empty set behind if it has removed all features.
+        // `protoc` leaves an empty set if it has removed all features.
         members.retain(|(name, value)| name != "features" || *value != Literal::Message(Vec::new()));
         self.list(of, &[], &members, options)?;
         members.retain_mut(|(name, value)| match value {

@@ -291,7 +291,7 @@ pub(super) fn json_name(field: &str) -> String {
     first.to_owned() + &capitalized(rest)
 }
 
-/// The name of the message behind a map.
+/// The name of the message for a map's entries.
 pub(super) fn entry_name(field: &str) -> String {
     capitalized(field) + "Entry"
 }

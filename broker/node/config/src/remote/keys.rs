@@ -1,4 +1,4 @@
-//! The keys behind `rsm.config.`, and the stores that they describe.
+//! The keys after `rsm.config.`, and the stores that they describe.
 //!
 //! The rules are those of the backends of Aiven's plug-in. No error repeats a value: it may be a secret under the wrong key.
 

@@ -74,8 +74,8 @@ impl Conversions {
         }
     }
 
-    /// The records of `local` from `spec.fetch_offset` on, whole messages; if the format has no words for them,
-    /// the first behind them that it has words for; empty if there is none below the high watermark.
+    /// The records of `local` from `spec.fetch_offset` on, whole messages; if the format cannot express them,
+    /// the first later ones that it can express; empty if there is none below the high watermark.
     ///
     /// # Errors
     /// [`ConvertError`] about the first batch that would be sent.

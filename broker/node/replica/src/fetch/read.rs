@@ -215,7 +215,7 @@ impl Read<'_> {
         self.missing(&rows, rows.len()).unwrap_or(0)
     }
 
-    /// Waits for records behind those of the last plan, or whatever else the reader must hear of.
+    /// Waits for records after those of the last plan, or whatever else the reader must hear of.
     pub async fn more(&self, slots: &Slots) {
         let Some(deadline) = self.wait.deadline else { return };
         slots.waiter.expect(self.enough_bytes(), 1);

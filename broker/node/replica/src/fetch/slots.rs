@@ -30,7 +30,7 @@ const SPARE_SLOTS: usize = 64;
 /// A topic as the client named it: by name below v13, by id from then on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicKey {
-    /// The topic's name, shared by its partitions: a client may name thousands of them behind one name of 32 KiB.
+    /// The topic's name, shared by its partitions: a client may name thousands of them under one name of 32 KiB.
     Name(Arc<str>),
     /// The topic's id.
     Id(Uuid),

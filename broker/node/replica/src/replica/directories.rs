@@ -512,7 +512,8 @@ impl Directories {
             self.all[log_dir].note_aside();
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
-                "{name} ends at offset {}, where it is damaged or has a gap. The {} bytes behind that lie aside: see \"milena storage aside\"",
+                "{name} ends at offset {}, where it is damaged or has a gap. The {} bytes after that lie aside: \
+                 see \"milena storage aside\"",
                 log.log_end_offset(), report.bytes_set_aside
             );
         }

@@ -31,7 +31,7 @@ pub(super) struct Found {
     /// Copies in the log dirs that partitions were moving to.
     pub(super) moving: BTreeMap<Key, (usize, PartitionDir)>,
     /// Partitions that have left the log dir where this is, for one that is not found.
-    left_behind: BTreeMap<Key, PartitionDir>,
+    left_over: BTreeMap<Key, PartitionDir>,
 }
 
 fn report_strange(directory: &PartitionDir) {
@@ -45,7 +45,7 @@ impl Replicas {
     /// Matches what lies in the log dirs with the metadata, by name and topic id.
     pub(super) fn find_logs(&self, image: &MetadataImage) -> Found {
         let mut found = Found::default();
-        let (mut nameless, mut left_behind, mut futures) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut nameless, mut left_over, mut futures) = (Vec::new(), Vec::new(), Vec::new());
         let mut current: BTreeMap<Key, Vec<(usize, PartitionDir)>> = BTreeMap::new();
         for log_dir in 0..self.directories.len() {
             for directory in self.directories.partitions(log_dir) {
@@ -78,7 +78,7 @@ impl Replicas {
                     (PartitionDirKind::Deleted, _, Some(topic_id))
                         if !self.directories.is_unfinished(log_dir, &directory) =>
                     {
-                        left_behind.push(((topic_id, index), log_dir, directory));
+                        left_over.push(((topic_id, index), log_dir, directory));
                     }
                     (PartitionDirKind::Deleted, ..) => {
                         self.schedule_deletion(
@@ -126,11 +126,11 @@ impl Replicas {
             self.settle_move(image, key, (log_dir, copy), &mut found);
         }
         self.doubt_returned_logs(image, &found);
-        for (key, log_dir, directory) in left_behind {
+        for (key, log_dir, directory) in left_over {
             let registration = image.topics.partition_by_id(key.0, key.1);
             let is_needed = registration.is_some_and(|registration| registration.counts_on(self.host.id));
             if is_needed && !found.logs.contains_key(&key) {
-                found.left_behind.insert(key, directory);
+                found.left_over.insert(key, directory);
                 continue;
             }
             let deletion = ScheduledDeletion::at_once(vec![directory.path.clone()], Reason::Decided);
@@ -200,10 +200,10 @@ impl Replicas {
         found: &Found,
     ) -> Option<usize> {
         let directories = &self.directories;
-        let (stray, left_behind) = (found.strays.get(&(topic.id, index)), found.left_behind.get(&(topic.id, index)));
+        let (stray, left_over) = (found.strays.get(&(topic.id, index)), found.left_over.get(&(topic.id, index)));
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
         let assigned = match registration.directory(self.host.id) {
-            _ if left_behind.is_some() => Assigned::Elsewhere,
+            _ if left_over.is_some() => Assigned::Elsewhere,
             None | Some(UNASSIGNED_DIRECTORY | LOST_DIRECTORY) => Assigned::Nowhere,
             Some(id) => directories.online_with_id(id).map_or(Assigned::Elsewhere, Assigned::Online),
         };
@@ -212,11 +212,11 @@ impl Replicas {
             any_offline: directories.any_offline(),
             is_checkpointed: directories.is_checkpointed(&name),
             others: Others::of(registration, self.host.id),
-            is_renamed: stray.or(left_behind).is_some(),
+            is_renamed: stray.or(left_over).is_some(),
             is_new: registration.is_newcomer(self.host.id),
         };
         let verdict = traces.verdict();
-        match (verdict, stray, left_behind) {
+        match (verdict, stray, left_over) {
             (Verdict::New | Verdict::Copied(_), ..) => {}
             (Verdict::Lost, ..) => tracing::error!(
                 target: "kafka.log.LogManager",

@@ -18,7 +18,7 @@ pub(super) struct Traces {
     pub(super) is_checkpointed: bool,
     /// The partition's other replicas.
     pub(super) others: Others,
-    /// A directory of the partition lies under another name: `-stray`, or left behind by a move to a log dir that is not found.
+    /// A directory of the partition lies under another name: `-stray`, or left by a move to a log dir that is not found.
     pub(super) is_renamed: bool,
     /// A reassignment is adding this replica, and no election counts on it yet. A renamed log is from an earlier assignment.
     pub(super) is_new: bool,

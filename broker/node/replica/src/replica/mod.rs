@@ -2,7 +2,7 @@
 //!
 //! [`Replicas::apply`] is called with every change in order by one task; when it returns, this broker acts on the
 //! change, and [`Replicas::applied`] lets an answer wait for that. The image handlers see is the one that replicas
-//! act on, never a newer one. Only a partition whose disk is stuck is left behind (`catching_up`).
+//! act on, never a newer one. Only a partition whose disk is stuck falls behind (`catching_up`).
 
 mod catching_up;
 pub mod committer;

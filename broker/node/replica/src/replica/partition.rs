@@ -1,8 +1,8 @@
-//! One partition on this broker: its log behind the append lock, its core, and those who wait for it.
+//! One partition on this broker: its log under the append lock, its core, and those who wait for it.
 //!
 //! The core (`broker/logic/partition-core`) knows who leads and what is committed. It hears of every change of the log under the append
 //! lock, and its published copy is all that readers and waiting requests look at. Appends take the append lock (async: a
-//! stalled disk suspends tasks, not threads); reads never do. The core is behind a short blocking lock that is never held
+//! stalled disk suspends tasks, not threads); reads never do. The core is guarded by a short blocking lock that is never held
 //! while the disk works.
 
 mod failing;
@@ -285,7 +285,7 @@ impl Partition {
             drop(locked);
             Box::pin(self.host.mandate.renewed()).await;
             Box::pin(self.host.handovers.finished()).await;
-            // This broker may be the next leader. It must not refuse this batch and then accept the one behind it.
+            // This broker may be the next leader. It must not refuse this batch and then accept the one after it.
             locked = self.lock_to_append(term, acks).await;
         }
         let (mut log, leader_epoch) = locked?;

@@ -228,7 +228,7 @@ impl Scrubber {
             crate::env::blocking(|| replicas.read_refused(place, log_dir)).map_err(Obstacle::costly)?;
         let (reader, suspect) = (Arc::new(reader), damaged.suspects.first().copied().unwrap_or(0));
 
-        // A start blames a hole on the segment behind it.
+        // A start blames a hole on the segment after it.
         let found = self.check_segments(&reader, suspect - 1, suspect).await.map_err(Obstacle::costly)?;
         let Some(Damage { base_offset, reason }) = found.into_iter().find(|it| it.base_offset < recovery_point) else {
             return Err(Obstacle::costly("its segments show no damage that another replica could mend"));

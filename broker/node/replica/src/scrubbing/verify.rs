@@ -255,7 +255,7 @@ impl<'a> Pass<'a> {
                 .map(|(id, gaps)| (id, Job::Fill(gaps)))
                 .collect();
         }
-        // A key differs where its value is, and the cause may be a missing tombstone anywhere behind it.
+        // A key differs where its value is, and the cause may be a missing tombstone anywhere after it.
         let widen = |ranges: Vec<Range<Offset>>| {
             let start = ranges.first()?.start;
             Some(if is_of_keys {

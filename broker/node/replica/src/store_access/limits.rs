@@ -17,7 +17,7 @@ pub(crate) struct Gate {
     has_left: Notify,
 }
 
-/// A place behind a [`Gate`].
+/// A place inside a [`Gate`].
 #[derive(Debug)]
 pub(crate) struct Inside<'a>(&'a Gate);
 

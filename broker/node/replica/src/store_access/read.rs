@@ -85,7 +85,7 @@ impl Remote {
         Ok(Some(TierRange { range, chunk, aborted: index.aborted_in(offset, end) }))
     }
 
-    /// The first end of a segment at or behind `offset`, and the producers there.
+    /// The first end of a segment at or after `offset`, and the producers there.
     pub(crate) fn cached_producers(
         self: &Arc<Self>,
         place: Place,
@@ -100,7 +100,7 @@ impl Remote {
         cached.map(|restart| (*restart).clone())
     }
 
-    /// The same from the store. A lost index is passed over; behind the last one, no producer is known.
+    /// The same from the store. A lost index is passed over; after the last one, no producer is known.
     ///
     /// A segment was uploaded when all its transactions had ended, so none is open. Their markers may be gone with the log.
     pub(crate) async fn producers(

@@ -58,7 +58,7 @@ async fn a_write_outlasts_a_burst_of_refusals() {
     assert!(remote(WRITE_PAUSES_MS.len() + 1).put(PLACE, object, Bytes::new()).await.is_err());
 }
 
-/// One object under a legal hold kept all behind the first thousand.
+/// One object under a legal hold prevented the deletion of all objects after the first thousand.
 #[tokio::test]
 async fn a_refused_removal_does_not_keep_the_other_objects() {
     let (names, mut removed) = (vec![String::new(); 2_500], Vec::new());

@@ -219,7 +219,7 @@ impl Led {
 
     async fn retain(&self) -> Result<(), PartitionError> {
         let (partition, local_start) = (&self.partition, self.partition.reader().log_start_offset());
-        // If the log starts behind the tier, the store may have segments that the metadata lacks.
+        // If the log starts after the tier, the store may have segments that the metadata lacks.
         let Some(tier) = partition.tier().filter(|tier| local_start <= tier.end()) else { return Ok(()) };
         let (config, high_watermark, now) = (partition.config(), partition.high_watermark(), self.duties.node.now());
         let local = self.read(move |reader| reader.segments_from(tier.end())).await?;

@@ -87,7 +87,7 @@ impl<'a> Manifests<'a> {
     /// Returns whether it has committed something.
     async fn step(&mut self, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
         let (led, partition) = (self.led, &self.led.partition);
-        // In this order, a local start behind the tier is no race with retention.
+        // In this order, a local start past the tier's end cannot come from a race with retention.
         let (local_start, tier) = (partition.reader().log_start_offset(), led.tier());
         let is_tiered = led.duties.image().is_tiered(&partition.topic_partition.topic);
         let has_gap = is_tiered && local_start > tier.end();
@@ -114,7 +114,7 @@ impl<'a> Manifests<'a> {
         has_committed
     }
 
-    /// Acts on a log that starts behind the tier. Returns whether it has committed something.
+    /// Acts on a log that starts after the tier. Returns whether it has committed something.
     async fn close_gap(&mut self, tier: &Tier, local_start: Offset) -> Result<bool, PartitionError> {
         let (led, partition) = (self.led, &self.led.partition);
         let has_bug = planted::is(Bug::DropTierAtGap);

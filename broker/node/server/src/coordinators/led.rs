@@ -320,7 +320,7 @@ impl<S: Shard> Led<S> {
             Ok(settled) => settled,
             Err(error) => return Answer::Now(Err(error)),
         };
-        // Not before: whoever goes away while the log is busy leaves nothing behind.
+        // Not before: a caller that goes away while the log is busy must leave no trace.
         let parked = reply.is_none().then(|| {
             let (sender, receiver) = oneshot::channel();
             active.parked.insert(ticket.id, sender);

@@ -95,7 +95,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
     Ok(())
 }
 
-/// Applies the whole batches and messages in `bytes` that end behind `next_offset`. Answers the offset that follows them.
+/// Applies the whole batches and messages in `bytes` that end after `next_offset`. Answers the offset that follows them.
 fn replay<S: Shard>(
     shard: &mut S,
     bytes: &[u8],

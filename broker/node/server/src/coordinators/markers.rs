@@ -73,7 +73,7 @@ impl Markers {
     /// Writes markers, and waits until each is on all in-sync replicas. Returns Kafka's codes in the same order.
     ///
     /// Every marker takes its place at its partition's append lock before any is waited for. The coordinator may give up
-    /// and send the markers again. A marker of the first attempt that came behind those would end the next transaction.
+    /// and send the markers again. A marker of the first attempt that came after those would end the next transaction.
     pub async fn write_all<'a>(&self, markers: impl Iterator<Item = Marker<'a>>) -> Vec<Result<(), ResponseError>> {
         let (mut appended, mut waiting) = (Vec::new(), Vec::new());
         for (row, marker) in markers.enumerate() {

@@ -1,4 +1,4 @@
-//! What requests leave behind on their connection.
+//! The state that requests leave on their connection.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -42,7 +42,7 @@ pub struct ConnectionInfo {
     pub by_token: bool,
     /// Its part of the memory that all connections share; a test may have none.
     pub seat: Option<Arc<Seat>>,
-    /// What its requests have left behind.
+    /// The state that its requests have left.
     pub state: ConnectionState,
 }
 

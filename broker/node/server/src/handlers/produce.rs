@@ -290,7 +290,7 @@ fn last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
     kept
 }
 
-/// Appends, and treats a batch behind a refused one as [`refusals`](super::support::refusals) says.
+/// Appends, and treats a batch after a refused one as [`refusals`](super::support::refusals) says.
 async fn append_in_order(
     context: &Context<'_>,
     topic_key: Uuid,

@@ -272,7 +272,7 @@ impl Source {
         Ok(access)
     }
 
-    /// After a refusal, the next connection reads the references again. The secrets behind them may have changed.
+    /// After a refusal, the next connection reads the references again. The secrets that they name may have changed.
     fn read_again_after(&self, failure: SourceError) -> SourceError {
         if failure.is_refusal() && self.0.keys.has_references() {
             self.0.state.lock().access = None;

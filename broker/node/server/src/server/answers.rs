@@ -135,7 +135,7 @@ impl Answers {
         }
     }
 
-    /// Writes an answer, and with it those behind it that are ready.
+    /// Writes an answer, and with it those after it that are ready.
     pub(super) async fn write(&mut self, first: Ready) -> Result<(), End> {
         let (mut chunks, mut answered, mut end) = (Vec::new(), Vec::new(), Ok(()));
         let (mut next, mut all_bytes) = (Some(first), 0);

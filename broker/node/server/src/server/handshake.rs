@@ -30,7 +30,7 @@ pub(super) async fn succeeds(
             }
             Err(error) => error.to_string(),
         },
-        Err(error) if TlsFailure::behind(&error).is_some() => error.to_string(),
+        Err(error) if TlsFailure::find_in(&error).is_some() => error.to_string(),
         // Health checks connect and leave.
         Err(_) => return false,
     };

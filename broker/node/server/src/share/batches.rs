@@ -7,7 +7,7 @@ use milena_protocol::{BatchHeader, FileRange, Offset};
 use milena_share::Batch;
 use milena_storage::{AbortedTransaction, disk};
 
-/// Behind a batch below this size, one read takes many headers.
+/// After a batch below this size, one read takes many headers.
 const SMALL_BATCH_BYTES: usize = 2 * 1024;
 /// The size of such a read.
 const BLOCK_BYTES: usize = 32 * 1024;
@@ -48,7 +48,7 @@ impl Batches {
         first.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[last]
     }
 
-    /// Goes on behind the batches that are known. `None` if a read fails.
+    /// Goes on after the batches that are known. `None` if a read fails.
     fn read(&mut self, range: &FileRange, wanted: &Range<Offset>, aborted: &[AbortedTransaction]) -> Option<()> {
         let (mut block, mut block_start, mut size) = (Vec::new(), 0, usize::MAX);
         loop {

@@ -21,7 +21,7 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    /// Before a batch is read: look into it and those behind it, as far as they are in memory and need no decompression.
+    /// Before a batch is read: look into it and those after it, as far as they are in memory and need no decompression.
     pub(super) fn before_batch(&mut self, keys: &KeyMap, bytes: &[u8]) {
         if self.next < self.known.len() {
             return;

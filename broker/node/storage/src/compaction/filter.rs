@@ -1,9 +1,10 @@
 //! What is left of one batch. Pure: bytes in, bytes out.
 //!
 //! A batch of which everything stays is copied as it is. One that loses records keeps its offsets, its producer with its sequences, its leader epoch and its codec; one
-//! that loses all of them goes, unless it is the last of a living producer or of the round: then its header stays, with no record behind it. Tombstones and markers
-//! of which nothing else is left get a delete horizon when they are first met, and go after it. Messages of formats 0 and 1 become batches.
-//! Source: `Cleaner.cleanInto`, `shouldRetainRecord`, `MemoryRecords.filterTo`.
+//! that loses all of them goes, unless it is the last of a living producer or of the round: then its header stays, with no
+//! record after it. Tombstones and markers of which nothing else is left get a delete horizon when they are first met, and
+//! go after it. Messages of formats 0 and 1 become batches. Source: `Cleaner.cleanInto`, `shouldRetainRecord`,
+//! `MemoryRecords.filterTo`.
 
 use std::collections::BTreeMap;
 

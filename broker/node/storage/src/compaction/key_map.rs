@@ -133,7 +133,7 @@ impl KeyMap {
         }
     }
 
-    /// Everything up to here is in the map: what stands behind it is not judged by it. -1 if nothing is.
+    /// Everything up to here is in the map: later records are not judged by it. -1 if nothing is.
     pub(super) fn latest_offset(&self) -> Offset {
         self.latest_offset
     }

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_behind_the_end_is_not_there() {
+    fn what_is_past_the_end_is_not_there() {
         let file = on_tmpfs();
         assert_eq!(read_resident(file.as_fd(), &mut [0; 10], 1 << 20), 0);
         assert_eq!(first_missing_of_mapping(file.as_fd(), (1 << 20) + 1, 10), Some(1 << 20));

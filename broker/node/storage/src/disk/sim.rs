@@ -199,7 +199,7 @@ impl SimDisk {
         }
     }
 
-    /// Replace the bytes of a file, synced: what a test does to a disk behind the broker's back.
+    /// Replace the bytes of a file, synced: what a test does to a disk without the broker's knowledge.
     ///
     /// # Panics
     /// If the directory does not exist.

@@ -1,8 +1,9 @@
 //! Appends to a log: one batch from a client or a coordinator, or batches as the leader stored them.
 //!
 //! The batch is validated first, which needs no log ([`Prepared`]). The append then checks the producer's sequence, assigns the offset and writes the batch with one
-//! call; it touches the disk otherwise only when a segment is full. A failed append leaves nothing behind: on a full disk the partial batch is cut off, and a broken
-//! disk takes the log offline. Source: `UnifiedLog.append`, `analyzeAndValidateProducerState`, `maybeRoll`.
+//! call; it touches the disk otherwise only when a segment is full. A failed append leaves no trace: on a full disk the
+//! partial batch is cut off, and a broken disk takes the log offline. Source: `UnifiedLog.append`,
+//! `analyzeAndValidateProducerState`, `maybeRoll`.
 
 use std::sync::Arc;
 
@@ -261,7 +262,7 @@ impl Log {
         })
     }
 
-    /// Begins a segment behind a gap that is too wide for one (KAFKA-4451). Recovery accepts such a gap, so the records before it
+    /// Begins a segment after a gap that is too wide for one (KAFKA-4451). Recovery accepts such a gap, so the records before it
     /// must be on stable storage: a power cut that took them would not be noticed.
     fn jump_to(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), AppendError> {
         let synced = self.sync_handle().sync().map_err(|error| self.broken(error))?;
@@ -376,7 +377,7 @@ impl Log {
         batches(records).flatten().filter_map(apply).collect()
     }
 
-    /// Cut off what a failed write left behind. The log goes offline if that fails, or if the disk has another problem than being full.
+    /// Cut off what a failed write left. The log goes offline if that fails, or if the disk has another problem than being full.
     fn failed_append(&mut self, error: DiskError) -> AppendError {
         let is_cut = self.active().cut_partial_append().is_ok();
         if error.is_full() && is_cut {

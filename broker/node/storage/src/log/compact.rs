@@ -125,7 +125,7 @@ impl Log {
         Ok(Replacement::Done(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths, reason }))
     }
 
-    /// Where these segments stand in the log, if they do, one behind the other.
+    /// Where these segments stand in the log, if they do, one after the other.
     pub(super) fn position_of(&self, wanted: &[Arc<Segment>]) -> Option<usize> {
         let is_same = |(one, other): (&Arc<Segment>, &Arc<Segment>)| Arc::ptr_eq(one, other);
         // The active segment is never among them.

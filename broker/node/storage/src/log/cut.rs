@@ -147,7 +147,7 @@ impl Log {
                 Ok(renamed) => paths.extend(renamed),
                 Err(error) if !error.is_full() => return Err(self.broken(error).into()),
                 Err(error) => {
-                    // It stays, below the log start, and so do those behind it: without them there would be a hole.
+                    // It stays, below the log start, and so do those after it: without them there would be a hole.
                     let stay = removed.iter().skip(index).chain(self.segments.iter());
                     self.segments = stay.map(Arc::clone).collect();
                     self.publish();
@@ -181,7 +181,7 @@ impl Log {
         };
         let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
         let age = |index: usize| match self.segments.get(index) {
-            // An empty segment stands before a wide gap. Its file is younger than the records behind it.
+            // An empty segment stands before a wide gap. Its file is younger than the records after it.
             Some(segment) if segment.size() == 0 && index + 1 < self.segments.len() => {
                 self.segments.get(index + 1).map_or(Ok(now), |next| timestamp(next))
             }
@@ -199,8 +199,9 @@ impl Log {
         }
     }
 
-    /// The log is about to be cut at `offset`: the recovery point goes back if it lies behind. Its checkpoint is written before the cut, or a crash in the
-    /// middle of it would look like a disk that lost what it had promised. Answers whether the recovery point moved.
+    /// The log is about to be cut at `offset`: the recovery point goes back if it lies past that offset. Its checkpoint is
+    /// written before the cut, or a crash in the middle of it would look like a disk that lost what it had promised. Answers
+    /// whether the recovery point moved.
     ///
     /// # Errors
     /// Those of the disk.
@@ -325,7 +326,7 @@ impl Log {
         self.reload_producers(now)
     }
 
-    /// Makes the producer state anew from the newest snapshot and the batches behind it. After an error it is as before.
+    /// Makes the producer state anew from the newest snapshot and the batches after it. After an error it is as before.
     pub(super) fn reload_producers(&mut self, now: Timestamp) -> Result<(), StorageError> {
         let (mut producers, mut taken_at) = (ProducerState::default(), 0);
         for &offset in self.snapshots.iter().rev() {

@@ -54,7 +54,7 @@ impl Log {
             return Err(UnexpectedAppendOffset { first_offset: at, log_end_offset: self.log_end_offset }.into());
         }
         let info = self.append_replicated(stamped, now)?;
-        // Messages of formats 0 and 1 belong to no epoch, so the leader's epoch begins again behind them.
+        // Messages of formats 0 and 1 belong to no epoch, so the leader's epoch begins again after them.
         if self.leader_epochs.latest() != Some(leader_epoch) {
             self.start_leader_epoch(leader_epoch).map_err(|_| AppendError::Offline)?;
         }

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_may_reach_the_device_forgets_what_lies_behind() {
+    fn a_read_that_may_reach_the_device_forgets_what_follows() {
         let after = |from, to, first_missing_page| {
             let mut verified = Verified { ranges: vec![(0, 20), (30, 40)] };
             (verified.note_read(from, to, first_missing_page), verified.ranges)

@@ -1,4 +1,4 @@
-//! Cuts a log behind its last sound batch. Sound batches that follow the damage are [set aside](crate::aside), not removed.
+//! Cuts a log after its last sound batch. Sound batches that follow the damage are [set aside](crate::aside), not removed.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use crate::repair::sound_ranges;
 use crate::segment::{INDEX, LOG, Segment, TIME_INDEX, TRANSACTION_INDEX};
 
 impl Loader<'_> {
-    /// Cuts a segment at `torn.start`. Without room for a copy, the batches behind the damage go as a part of the torn tail.
+    /// Cuts a segment at `torn.start`. Without room for a copy, the batches after the damage go as a part of the torn tail.
     pub(super) fn cut_tail(&mut self, segment: &Segment, torn: Range<u64>) -> Result<(), DiskError> {
         let (file, path) = (segment.log_file()?, segment.path(LOG));
         self.report.truncated_bytes += torn.end - torn.start;
@@ -24,7 +24,7 @@ impl Loader<'_> {
             }
         }
 
-        // What was cut must not come back behind what will be written here.
+        // What was cut must not come back after what will be written here.
         removal::shorten(&*file, torn.start, Reason::TornTail)
             .and_then(|()| file.sync_data())
             .map_err(DiskError::new("truncate", &path))

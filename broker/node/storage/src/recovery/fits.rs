@@ -17,8 +17,8 @@ use crate::segment::Segment;
 /// Producers of a snapshot that are looked up.
 const PRODUCERS_LOOKED_UP: usize = 64;
 
-/// Whether every epoch begins where the log says, right behind the one before, and the newest is that of the last batch. A log start that was not checkpointed
-/// goes back in a crash: then the epochs below it are missing.
+/// Whether every epoch begins where the log says, right after the one before, and the newest is that of the last batch. A
+/// log start that was not checkpointed goes back in a crash: then the epochs below it are missing.
 pub(super) fn epochs_fit(
     epochs: &LeaderEpochs,
     segments: &[Arc<Segment>],

@@ -34,7 +34,7 @@ impl Loader<'_> {
             listing.iter().filter(|entry| is_leftover(&entry.name)).map(|entry| entry.name.clone()).collect();
         let mut swaps: Vec<&DirEntry> = listing.iter().filter(|entry| entry.name.ends_with(SWAP)).collect();
         if let Some(first_cleaned) = first_cleaned {
-            // A swap at or behind a file that is still being cleaned belongs to the same unfinished split.
+            // A swap at or after a file that is still being cleaned belongs to the same unfinished split.
             let (unfinished, finished): (Vec<&DirEntry>, Vec<&DirEntry>) = swaps
                 .into_iter()
                 .partition(|entry| base_offset_of(&entry.name).is_none_or(|base| base >= first_cleaned));

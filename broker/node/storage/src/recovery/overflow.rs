@@ -78,7 +78,7 @@ impl Loader<'_> {
 
 /// The offset of the first batch, if the segment overflows and would be sound under that name.
 ///
-/// One batch behind a gap looks like a damaged offset. It is believed only if it ends at `confirmed` or before.
+/// One batch after a gap looks like a damaged offset. It is believed only if it ends at `confirmed` or before.
 fn true_base_offset(segment: &Segment, end_max: Offset, confirmed: Offset) -> Result<Option<Offset>, ReadError> {
     let Some(first) = segment.header_at(0)?.filter(|first| first.base_offset > segment.base_offset()) else {
         return Ok(None);

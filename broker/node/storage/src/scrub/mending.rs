@@ -42,7 +42,8 @@ const WRITE_BYTES: usize = 1 << 20;
 pub enum Aim {
     /// The bad bytes, the missing end and the indexes of the segment that holds this offset.
     Damage(Offset),
-    /// Like `Damage`, for a log that a start has refused. Its recovery point is the second offset; damage behind that is a torn tail.
+    /// Like `Damage`, for a log that a start has refused. Its recovery point is the second offset; damage after that is a
+    /// torn tail.
     Refused(Offset, Offset),
     /// Also the gaps in the segment that holds this offset, as far as another replica has batches there.
     Gaps(Offset),
@@ -130,7 +131,7 @@ impl Mending {
         survey.splits_at_gaps = matches!(aim, Aim::Gaps(_));
         let (steps, bad_bytes) = match aim {
             Aim::Replace(_) | Aim::Head(_) => (VecDeque::from([Step::Lost(offsets.clone())]), Vec::new()),
-            // In a compacted log, a start would accept the hole behind a closed segment that ends early.
+            // In a compacted log, a start would accept the hole after a closed segment that ends early.
             Aim::Refused(_, recovery_point) if !view.may_have_holes || view.is_active(replaced.start) => {
                 steps(&survey, survey.runs(0..survey.size, pace)?, recovery_point)
             }
@@ -302,7 +303,7 @@ impl Mending {
     /// # Errors
     /// [`ScrubError`].
     pub fn finish(&mut self, reader: &LogReader, partition: &TopicPartition) -> Result<(), ScrubError> {
-        // The other replica was compacted, and this log is not. A hole behind the segment would count as damage.
+        // The other replica was compacted, and this log is not. A hole after the segment would count as damage.
         let (last, rest) = (self.replaced.end - 1, self.next_offset..self.mended.offsets.end);
         let may_be_torn = matches!(self.aim, Aim::Refused(_, recovery_point) if recovery_point < rest.end);
         if !rest.is_empty() && !may_be_torn && !self.view.may_end_early(last) && !self.view.is_active(last) {
@@ -376,7 +377,7 @@ impl Aim {
     }
 }
 
-/// What to do with the runs of a segment, and its bad bytes. Nothing is wanted or kept behind damage from `torn_from` on.
+/// What to do with the runs of a segment, and its bad bytes. Nothing is wanted or kept after damage from `torn_from` on.
 fn steps(survey: &Survey, runs: Vec<Run>, torn_from: Offset) -> (VecDeque<Step>, Vec<Range<u64>>) {
     let (mut steps, mut bad_bytes) = (VecDeque::new(), Vec::new());
     let mut last = Run { bytes: 0..0, offsets: survey.offsets.start..survey.offsets.start };

@@ -1,4 +1,4 @@
-//! Finds the batches of a segment that can be trusted, also behind damage.
+//! Finds the batches of a segment that can be trusted, also after damage.
 //!
 //! No checksum covers a batch's offset, so a batch counts only if the next one does not contradict it. After bad bytes the search
 //! goes on byte by byte. It could find a batch inside the value of a record, so what it finds must lead to an entry of the index,
@@ -81,8 +81,8 @@ impl Survey {
             }
             let Some(bad) = chain.bad_position else { break };
 
-            (position, is_certain) = match self.behind(bad).filter(|_| is_trusted) {
-                Some(behind) => (behind, true),
+            (position, is_certain) = match self.position_after(bad).filter(|_| is_trusted) {
+                Some(position_after) => (position_after, true),
                 None => (next_candidate(&self.file, bad + 1..part.end, &self.offsets).map_err(self.failure())?, false),
             };
         }
@@ -90,7 +90,7 @@ impl Survey {
     }
 
     /// Where the next batch begins, if the length of the bad one is right.
-    fn behind(&self, bad: u64) -> Option<u64> {
+    fn position_after(&self, bad: u64) -> Option<u64> {
         let mut headers = HeaderScan::new(&self.file, bad, self.size);
         let (_, header) = headers.next().ok()??;
         let is_followed = headers.next().ok()?.is_none_or(|(_, next)| self.offsets.contains(&next.base_offset));

@@ -23,8 +23,8 @@ use crate::view::{Cuts, LogReader, View};
 
 /// A walk keeps at most this many files open, so that the cleaner cannot take them away.
 const PINNED_MAX: usize = 64;
-/// A batch with a damaged offset may seem to lie behind the range. The one after it then shows the damage.
-const BATCHES_BEHIND: usize = 2;
+/// A batch with a damaged offset may seem to lie past the range. The one after it then shows the damage.
+const BATCHES_BEYOND: usize = 2;
 /// The most producers whose last marker is remembered.
 const MARKERS_MAX: usize = 100_000;
 
@@ -100,7 +100,7 @@ impl<'a> Walk<'a> {
             match self.check_segment(index, offsets, &mut transactions, pace, visit) {
                 Err(ScrubError::Read(ReadError::Corrupt(damage))) => {
                     self.damage.insert(index, damage.to_string());
-                    // The markers behind the damage were not met.
+                    // The markers after the damage were not met.
                     transactions.open.open.clear();
                 }
                 checked => checked?,
@@ -136,7 +136,7 @@ impl<'a> Walk<'a> {
         let mut indexes = indexes.filter(|_| segment.is_live());
         let file = opened.reader(size);
         let mut scan = BatchScan::new(&file, size).starting_at(0, PIECE_BYTES);
-        let (mut next_offset, mut behind) = (segment.base_offset(), 0);
+        let (mut next_offset, mut beyond) = (segment.base_offset(), 0);
         while let Some(scanned) = scan.next().map_err(|error: ScanError| error.at(&segment.path(LOG)))? {
             let (position, header) = (scanned.position, &scanned.header);
             if header.base_offset < next_offset || header.last_offset() >= end_offset {
@@ -156,8 +156,8 @@ impl<'a> Walk<'a> {
             }
             next_offset = header.next_offset();
             if header.base_offset >= offsets.end {
-                behind += 1;
-                if behind == BATCHES_BEHIND {
+                beyond += 1;
+                if beyond == BATCHES_BEYOND {
                     return Ok(());
                 }
             } else if next_offset > offsets.start {

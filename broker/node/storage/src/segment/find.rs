@@ -1,4 +1,4 @@
-//! Finding a batch by offset, and the end of a segment: index first, then a walk over the headers behind it.
+//! Finding a batch by offset, and the end of a segment: index first, then a walk over the headers after it.
 //!
 //! To a search an index is a hint: one that points elsewhere than at a batch costs a longer walk, never a wrong answer. The end of the segment is stricter,
 //! because a log is opened by it: there an index that does not fit is `Corrupt`. Source: `LogSegment.translateOffset`, `findOffsetByTimestamp`.
@@ -21,7 +21,7 @@ impl Segment {
             let state = self.state.lock();
             match state.recent.find(target) {
                 RecentFind::At(found) => return Ok(Some(found).filter(|found| found.position < limit)),
-                RecentFind::Behind => return Ok(None),
+                RecentFind::Beyond => return Ok(None),
                 RecentFind::Unknown => {}
             }
             (offset_index::lookup_pending(&state.pending_offsets, relative), state.offset_entries_written)
@@ -47,7 +47,7 @@ impl Segment {
         self.walk(None, HeaderScan::new(&*file, 0, limit), target)
     }
 
-    /// The offset of the first index entry at `position` or behind it. All batches before `position` have lower offsets.
+    /// The offset of the first index entry at or after `position`. All batches before `position` have lower offsets.
     pub(crate) fn indexed_offset_from(&self, position: u64) -> Result<Option<Offset>, ReadError> {
         let (pending, may_be_written) = {
             let state = self.state.lock();
@@ -95,7 +95,7 @@ impl Segment {
         end.ok_or_else(|| corrupt(start, "no batch stands where the index ends").into())
     }
 
-    /// The end of the segment after it was cut at `offset`: behind its last batch.
+    /// The end of the segment after it was cut at `offset`: after its last batch.
     pub(crate) fn end_offset_by_walking(&self, offset: Offset) -> Result<Offset, ReadError> {
         match self.end_offset_from_index() {
             Ok(end) => Ok(end),
@@ -121,7 +121,7 @@ impl Segment {
         Ok(found.map_err(|error| error.at(&self.path(LOG)))?.map(|(_, header)| header))
     }
 
-    /// The batch that holds `target`, from `first` on, behind which the scan stands.
+    /// The batch that holds `target`, from `first` on, which the scan has just passed.
     fn walk(
         &self,
         first: Option<(u64, BatchHeader)>,

@@ -19,7 +19,7 @@ impl Segment {
         if self.state.lock().pending_offsets.len() < PENDING_ENTRIES_MAX { Ok(()) } else { self.write_indexes() }
     }
 
-    /// Write the waiting index entries behind those on disk.
+    /// Write the waiting index entries after those on disk.
     pub(crate) fn write_indexes(&self) -> Result<(), DiskError> {
         let (offsets, times, offset_at, time_at) = {
             let state = self.state.lock();

@@ -46,8 +46,8 @@ impl Written {
 /// What the newest batches say of an offset.
 pub(super) enum RecentFind {
     At(BatchPosition),
-    /// Behind the newest batch.
-    Behind,
+    /// After the newest batch.
+    Beyond,
     /// Before the oldest of them.
     Unknown,
 }
@@ -72,7 +72,7 @@ impl Recent {
             Some(&RecentBatch { base_offset, position, size, .. }) => {
                 RecentFind::At(BatchPosition { base_offset, position: u64::from(position), size: u64::from(size) })
             }
-            None => RecentFind::Behind,
+            None => RecentFind::Beyond,
         }
     }
 

@@ -1,8 +1,9 @@
 //! The largest timestamp of a segment, and where to look for a timestamp.
 //!
 //! The time index is held against the log when it is first needed, and again wherever it is followed: an entry must name a batch of that timestamp, and the
-//! batches behind the last one may hold a larger. What does not fit is cut off; an index that was lost, swapped or is of an earlier time costs a walk over the
-//! headers, never a wrong answer. Source: `TimeIndex`, `LogSegment.findOffsetByTimestamp`, which believe it.
+//! batches after the last one may hold a larger. What does not fit is cut off; an index that was lost, swapped or is of an
+//! earlier time costs a walk over the headers, never a wrong answer. Source: `TimeIndex`,
+//! `LogSegment.findOffsetByTimestamp`, which believe it.
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};

@@ -1,7 +1,7 @@
 //! What the bytes of a planned read must be. The reader that takes them from the device compares them before they are sent.
 //!
 //! A batch's offset lies outside its checksum. Any log may have gaps, since a follower copies those of a compacted leader. A
-//! damaged offset is found all the same: in a log without gaps it overlaps the batch before or the batch behind.
+//! damaged offset is found all the same: in a log without gaps it overlaps the batch before or the batch after.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl RangeCheck {
         is_in_place
     }
 
-    /// Whether the last batch leaves room for the one behind the range. Reads its header if a gap makes that doubtful.
+    /// Whether the last batch leaves room for the one after the range. Reads its header if a gap makes that doubtful.
     ///
     /// # Errors
     /// Those of the disk.

@@ -73,7 +73,7 @@ impl ClosedSegment {
 }
 
 impl LogReader {
-    /// The rest of the segment with the first batch that ends behind `start`, if it is closed and ends at `bound` or before.
+    /// The rest of the segment with the first batch that ends after `start`, if it is closed and ends at `bound` or before.
     ///
     /// # Errors
     /// `OffsetOutOfRange`, and those of the disk.
@@ -127,7 +127,7 @@ impl LogReader {
         })
     }
 
-    /// The number and the bytes of the closed segments that end behind `start`. Reads no file.
+    /// The number and the bytes of the closed segments that end after `start`. Reads no file.
     pub fn closed_from(&self, start: Offset) -> (u64, u64) {
         let view = self.view();
         let closed = view.segment_of(start)..view.segments.len() - 1;

@@ -146,13 +146,13 @@ impl Replica {
             let file = disk.bytes(path).expect("it was just listed");
             let mut rest = &file[..];
             for header in batch_headers(&file) {
-                let Some((batch, behind)) = rest.split_at_checked(header.size_in_bytes()) else { break };
+                let Some((batch, following)) = rest.split_at_checked(header.size_in_bytes()) else { break };
                 // Messages of formats 0 and 1 are no batches.
                 let is_damaged = BatchView::parse(batch).is_ok_and(|batch| !batch.crc_is_valid());
                 if !is_damaged && header.last_offset() >= partition.reader().log_start_offset() {
                     bytes.extend_from_slice(batch);
                 }
-                rest = behind;
+                rest = following;
             }
         }
         Some(Self { broker, partition, bytes })

@@ -59,7 +59,7 @@ pub(super) async fn until_equal(pair: &Pair) {
     }
 }
 
-/// The offsets behind the batches of the group's partition, on all disks.
+/// The offsets after the batches of the group's partition, on all disks.
 fn batch_ends(copy: &Cluster) -> Vec<i64> {
     let headers = copy.machines.iter().flat_map(|machine| stored::headers(&machine.disk(), TOPIC, 0));
     headers.map(|header| header.next_offset()).collect()

@@ -119,8 +119,8 @@ pub(super) fn read(replica: &Partition, mut from: i64, to: i64) -> Option<Vec<Ba
 
         let (before, mut rest) = (from, &bytes[..]);
         for header in batch_headers(&bytes) {
-            let (batch, behind) = rest.split_at(header.size_in_bytes());
-            (from, rest) = (header.next_offset(), behind);
+            let (batch, following) = rest.split_at(header.size_in_bytes());
+            (from, rest) = (header.next_offset(), following);
             found.push(Batch { header, bytes: batch.to_vec() });
         }
         if from <= before {

@@ -161,7 +161,7 @@ pub(super) async fn diverge(pair: &Pair, commands: &mut Commands) {
     pair.until_whole().await;
 }
 
-/// Writes one batch to the first partition, and returns the offset behind it.
+/// Writes one batch to the first partition, and returns the offset after it.
 async fn write(client: &mut Client) -> i64 {
     let mut batch = BatchBuilder::new();
     for _ in 0..BATCH_RECORDS {

@@ -37,7 +37,7 @@ impl Operator {
         let Some(replica) = self.cluster.replica(id, topic, index).filter(|_| is_whole == Some(true)) else {
             return Vec::new();
         };
-        // A start takes damage behind the checkpointed recovery point for a torn tail.
+        // A start takes damage after the checkpointed recovery point for a torn tail.
         let (start, end) =
             (replica.reader().log_start_offset(), replica.high_watermark().min(replica.recovery_point()));
         let segments = files::segments(&self.cluster.machine(id).disk(), topic, index);

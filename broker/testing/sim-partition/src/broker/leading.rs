@@ -165,9 +165,9 @@ impl Process {
 
     /// A log that was opened again or truncated reads its last segments to recognise a batch: at least one full segment.
     fn is_far_back(&self, offset: Offset) -> bool {
-        let behind = self.log.reader().bytes_between(offset, self.log.log_end_offset());
+        let bytes_after = self.log.reader().bytes_between(offset, self.log.log_end_offset());
         // Out of range: it is deleted.
-        behind.map_or(true, |behind| behind + BATCH_BYTES_MAX > SEGMENT_BYTES as u64)
+        bytes_after.map_or(true, |bytes_after| bytes_after + BATCH_BYTES_MAX > SEGMENT_BYTES as u64)
     }
 
     /// The thread of a request goes on after its append.

@@ -15,7 +15,7 @@ use crate::{
 pub(super) struct Load {
     pub(super) count: u64,
     pub(super) warmup_count: u64,
-    /// When the first record behind the warm-up was made.
+    /// When the first record after the warm-up was made.
     pub(super) steady_since: OnceLock<Instant>,
     /// Records a second; negative for no limit.
     throughput: f64,
@@ -115,7 +115,8 @@ impl Keys {
             ("range", Some(range)) => Ok(Self::InTurn(range)),
             ("random", Some(range)) => Ok(Self::Random(range)),
             ("none", Some(_)) => {
-                Err(options.usage("--key-distribution must be 'range' or 'random' when --record-key-range is specified."))
+                Err(options
+                    .usage("--key-distribution must be 'range' or 'random' when --record-key-range is specified."))
             }
             ("range" | "random", None) => {
                 Err(options.usage("--record-key-range is required when --key-distribution is 'range' or 'random'."))
@@ -160,7 +161,8 @@ mod tests {
         let (sender, mut records) = tokio::sync::mpsc::channel(20);
         load.map_err(|end| end.stderr.lines().next().unwrap().to_owned())?.generate(&sender);
 
-        let bytes = std::iter::from_fn(|| records.try_recv().ok()).flat_map(|record| record.key.unwrap_or_else(|| b"-".to_vec()));
+        let bytes = std::iter::from_fn(|| records.try_recv().ok())
+            .flat_map(|record| record.key.unwrap_or_else(|| b"-".to_vec()));
         Ok(String::from_utf8(bytes.collect()).unwrap())
     }
 
@@ -169,7 +171,8 @@ mod tests {
         assert_eq!(keys("--key-distribution none").unwrap(), "-".repeat(20));
         assert_eq!(keys("--key-distribution range --record-key-range 4").unwrap(), "0123".repeat(5));
 
-        let random = |seed: i64| keys(&format!("--key-distribution random --record-key-range 3 --random-seed {seed}")).unwrap();
+        let random =
+            |seed: i64| keys(&format!("--key-distribution random --record-key-range 3 --random-seed {seed}")).unwrap();
         let first = random(-7);
         assert!(first.chars().all(|key| ('0'..='2').contains(&key)), "{first}");
         assert_eq!(first, random(-7));

@@ -1,7 +1,7 @@
 //! JoinGroup (key 11): become a member, or take part in the next generation.
 //!
 //! Versions 0–9. v1 has a rebalance timeout of its own; v4 wants members to ask again with the id that they are given
-//! (KIP-394), so that who never hears the answer leaves nothing behind; v5 has static members (KIP-345); v9 spares a returning
+//! (KIP-394), so that a client that misses the answer leaves no member; v5 has static members (KIP-345); v9 spares a returning
 //! static leader the assignment (KIP-814).
 //!
 //! Order of checks, as in `GroupCoordinatorService.joinGroup` and `GroupMetadataManager.classicGroupJoinToClassicGroup`: group id,

@@ -46,7 +46,7 @@ impl Names {
         self.ids.get_key_value(name).map(|(name, _)| name)
     }
 
-    /// The name behind a number that is in use.
+    /// The name of a number that is in use.
     pub(super) fn name(&self, id: NameId) -> &Arc<str> {
         &self.by_id[id as usize].text
     }

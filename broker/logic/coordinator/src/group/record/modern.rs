@@ -152,7 +152,7 @@ impl<K: Schema> Entry<K> {
         }
     }
 
-    /// Reads the rest of a key, behind its group. `record_type` is one of [`Schema::TYPES`].
+    /// Reads the rest of a key, after its group. `record_type` is one of [`Schema::TYPES`].
     pub(super) fn read(record_type: i16, key: &mut Reader<'_>, value: Option<&[u8]>) -> Result<Self, RecordError> {
         fn read<T: Content>(value: Option<&[u8]>) -> Result<Option<Value<T>>, RecordError> {
             Ok(read_value(value, 0, T::read)?.map(Value::from))

@@ -67,7 +67,7 @@ fn the_end_needs_the_metadata_of_all_brokers() {
 }
 
 #[test]
-fn the_stop_offset_is_the_sources_end_behind_a_gap_and_in_an_empty_log() {
+fn the_stop_offset_is_the_sources_end_after_a_gap_and_in_an_empty_log() {
     let mut world = World::caught_up();
     world.compact(Some(100_000));
     world.elect_here();
@@ -99,7 +99,7 @@ fn force_needs_no_source_and_reports_a_committed_end() {
 }
 
 #[test]
-fn records_behind_the_stop_are_late_unless_the_source_mirrors_them() {
+fn records_after_the_stop_are_late_unless_the_source_mirrors_them() {
     for (is_followed_back, late_records, notices) in [(false, 10, vec![Notice::LateRecords]), (true, 0, vec![])] {
         let mut world = World::caught_up();
         world.set(MirrorState::Ending);

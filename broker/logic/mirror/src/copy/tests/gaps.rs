@@ -16,7 +16,7 @@ fn paused_for(time_ms: i64) -> World {
     world
 }
 
-/// What the source has behind offset 20, its end, and the offsets that a failure names.
+/// What the source has after offset 20, its end, and the offsets that a failure names.
 fn gaps() -> [(Vec<Bytes>, Offset, &'static str); 5] {
     [
         (vec![batch(25, 30, 3)], 30, "offsets 20 to 24"),

@@ -185,7 +185,7 @@ impl<'a> Comparison<'a> {
         self.facts(&ids)
     }
 
-    /// Whether the reader's property has a `default`, also behind a `$ref`.
+    /// Whether the reader's property has a `default`, also through a `$ref`.
     fn has_default(&mut self, reader: Id, name: &str) -> Result<bool, TooComplex> {
         let Some(Rule::Properties(properties)) = self.reader[reader].last() else { return Ok(false) };
         let Some(id) = properties.named.get(name) else { return Ok(false) };

@@ -1,4 +1,4 @@
-//! Replicas of a tiered partition whose log starts behind the tier's end.
+//! Replicas of a tiered partition whose log starts after the tier's end.
 //!
 //! Such a replica has a *gap*: an operator has removed a segment. A follower then copies its log again. `tiering/gap.rs` says what a
 //! leader does.
@@ -22,7 +22,7 @@ impl Partition {
         self.tier().is_some_and(has_gap) && !is_eligible() && !planted::is(Bug::DropTierAtGap)
     }
 
-    /// Whether this log has lost its oldest segments, and a follower would begin anew behind them. It would drop its own copy, or
+    /// Whether this log has lost its oldest segments, and a follower would begin anew after them. It would drop its own copy, or
     /// later lead without them.
     pub(super) fn must_wait_for_head(&self, fetch: &FollowerFetch) -> bool {
         self.reader.lost_from().is_some() && fetch.fetch_offset <= self.reader.log_start_offset()

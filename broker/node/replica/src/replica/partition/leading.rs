@@ -21,7 +21,7 @@ impl Partition {
         fetch: &FollowerFetch,
         high_watermark: Offset,
     ) -> Result<ReadPosition, PartitionError> {
-        // The follower's other partitions wait behind this one.
+        // The follower's other partitions wait for this one.
         let mut log = tokio::select! {
             biased;
             log = self.lock_while_leading() => log?,

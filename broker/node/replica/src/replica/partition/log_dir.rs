@@ -35,7 +35,8 @@ impl Partition {
         self.directory().note_moved();
     }
 
-    /// Whether a read or sync failed on a file that the log has left behind in another log dir: that one is offline then, and the log is not.
+    /// Whether a read or sync failed on a file that the log has left in another log dir: that one is offline then, and the
+    /// log is not.
     pub(super) fn failed_where_it_was(&self, error: &DiskError) -> bool {
         if self.directory().holds(&error.path) {
             return false;

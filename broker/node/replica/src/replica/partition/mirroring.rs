@@ -1,7 +1,7 @@
 //! A partition of a mirrored topic. Until it has a stop offset, its leader appends only the source's batches.
 //!
 //! The log learns the [`MirrorPhase`] under the append lock, from the same metadata as its leader epoch. The stop raises that epoch,
-//! so no replica gets a record behind the stop offset before it knows that offset. [`crate::mirroring`] moves the log start.
+//! so no replica gets a record after the stop offset before it knows that offset. [`crate::mirroring`] moves the log start.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -292,7 +292,7 @@ impl Partition {
         })
     }
 
-    /// Sends a follower back to the stop offset if it has messages of formats 0 and 1 behind it. These have no leader epoch that
+    /// Sends a follower back to the stop offset if it has messages of formats 0 and 1 after it. These have no leader epoch that
     /// could show the divergence. Below the stop offset, all replicas have the source's records.
     pub(super) fn diverges_at_stop(&self, log: &Log, fetch: &FollowerFetch) -> Option<ReadPosition> {
         let end_offset = log.config().mirror.stop_offset()?;

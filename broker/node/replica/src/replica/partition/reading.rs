@@ -71,7 +71,7 @@ pub enum Found {
     Local(Box<LocalRange>),
     /// The batches are on their way from the tier. The partition wakes its waiters when they have arrived.
     Downloading,
-    /// The reader's log differs from this one behind this offset (KIP-595).
+    /// The reader's log differs from this one after this offset (KIP-595).
     Diverging(EpochEndOffset),
     /// The consumer should read from this broker instead (KIP-392).
     OtherReplica(i32),

@@ -205,7 +205,8 @@ impl Partition {
             && self.tier_state.ask_for_objects(Some(start)) < start
     }
 
-    /// Where a follower begins instead, and with which producers, if `action` would empty its log behind tiered records.
+    /// Where a follower begins instead, and with which producers, if `action` would empty its log and restart it after
+    /// tiered records.
     ///
     /// # Errors
     /// `OffsetNotAvailable` until the metadata and the download are there; those of the store.

@@ -69,7 +69,7 @@ async fn parked(led: &Led<GroupShard>) -> usize {
 
 /// A join whose connection ended while a stalled disk held the log was kept until the leadership ended.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_goes_away_while_the_log_is_busy_leaves_nothing_behind() {
+async fn a_caller_that_goes_away_while_the_log_is_busy_leaves_no_trace() {
     let config = ServerConfig::from_properties([("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", "/data")]);
     let broker = Broker::start_on(config.unwrap(), Arc::new(SimDisk::new(1))).await.unwrap();
     let led = lead(&broker).await;

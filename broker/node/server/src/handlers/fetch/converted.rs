@@ -2,9 +2,9 @@
 //!
 //! They read up to the high watermark and are sent neither headers nor control batches. v0-2 limit each partition only;
 //! the limit is kept to, except that one message comes in any case. (Kafka 3.9 sends nothing then, and such a consumer
-//! waits for ever.) An answer holds [`ANSWER_BYTES_MAX`]: partitions behind that come back empty and are fetched next
-//! time. v3's clients put what they were sent behind the rest; those before do not, so with them each request begins with
-//! another partition. zstd is answered with UNSUPPORTED_COMPRESSION_TYPE (KIP-110).
+//! waits for ever.) An answer holds [`ANSWER_BYTES_MAX`]: partitions beyond that limit come back empty and are fetched next
+//! time. v3's clients move the partitions that were served to the end; older clients do not, so with them each request
+//! begins with another partition. zstd is answered with UNSUPPORTED_COMPRESSION_TYPE (KIP-110).
 
 use std::sync::Arc;
 

@@ -199,7 +199,7 @@ async fn gather(
                 session.put_back(waiting, Instant::now());
                 continue;
             }
-            // Each at least one batch: a large one would never arrive behind a busy partition.
+            // Each at least one batch: a large one would never arrive after a busy partition.
             let row = read(node, &waiting, left, true).await;
             left = left.saturating_sub(row.response.record_bytes());
             streams.extend(waiting.stream.map(|stream| (rows.len(), stream, waiting)));

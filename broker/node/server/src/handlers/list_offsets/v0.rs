@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Offsets in one answer: a row of 16 bytes may ask for as many as its log has segments, and there may be 65 thousand
-/// rows in a MiB. Those behind are refused.
+/// rows in a MiB. Rows beyond this limit are refused.
 const OFFSETS_MAX: usize = 1 << 20;
 /// Any leader epoch will do.
 const ANY_EPOCH: i32 = -1;

@@ -1,4 +1,4 @@
-//! Gives the batches behind a refused one the same error, where Kafka says OUT_OF_ORDER_SEQUENCE_NUMBER.
+//! Gives the batches after a refused one the same error, where Kafka says OUT_OF_ORDER_SEQUENCE_NUMBER.
 //!
 //! A producer has up to five batches under way. If the first finds no topic, no leader or too few replicas, and the second comes just after
 //! that has changed, the second is out of order. librdkafka then raises its epoch, and so duplicates every batch whose outcome it

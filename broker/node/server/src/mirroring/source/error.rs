@@ -144,7 +144,7 @@ impl fmt::Display for Peer {
 
 /// Explains a failure of TLS or SASL.
 fn refusal(cause: &io::Error) -> Option<String> {
-    let (reason, cure) = if let Some(failure) = TlsFailure::behind(cause) {
+    let (reason, cure) = if let Some(failure) = TlsFailure::find_in(cause) {
         let reason = failure.to_string();
         let cures = [
             ("does not speak TLS", "set security.protocol to PLAINTEXT or SASL_PLAINTEXT"),

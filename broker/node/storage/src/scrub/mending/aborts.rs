@@ -26,7 +26,7 @@ use crate::view::LogReader;
 /// What the batches of mended segments mean for the rest of the log.
 #[derive(Debug, Default)]
 pub(crate) struct Aborts {
-    /// The aborts behind them that may be missing or wrong.
+    /// The aborts after them that may be missing or wrong.
     later: Vec<AbortedTransaction>,
     is_compacted: bool,
     /// In a compacted log: the first offsets of their transactions that have no marker in the log.

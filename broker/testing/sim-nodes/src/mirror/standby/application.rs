@@ -74,7 +74,7 @@ impl Application {
         format!("{topic}-{partition} {}", self.count)
     }
 
-    /// Returns the offset behind the record.
+    /// Returns the offset after the record.
     async fn send(&self, topic: &'static str, partition: i32, key: &str, value: Option<&[u8]>) -> i64 {
         let mut batch = BatchBuilder::new();
         batch.append(process::wall_clock_ms(), Some(key.as_bytes()), value, []);

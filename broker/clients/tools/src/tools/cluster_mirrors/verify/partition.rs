@@ -120,7 +120,7 @@ impl Sides {
         Ok(Stop { offset: stop_offset, markers, has_own_records })
     }
 
-    /// Moves the start of `offsets` behind what is compared.
+    /// Moves the start of `offsets` past what is compared.
     async fn records(
         &mut self,
         job: &Job,

@@ -127,7 +127,7 @@ fn a_silent_consumer_goes_also_where_the_others_do_not_fit_into_one_record() {
 }
 
 #[test]
-fn a_silent_consumer_leaves_a_classic_group_behind_too() {
+fn a_silent_consumer_leaves_a_classic_group_too() {
     let mut groups = groups();
     let mut classic = classic_group(&mut groups, 1);
     Consumer::new("new", &["a"]).join(&mut groups);

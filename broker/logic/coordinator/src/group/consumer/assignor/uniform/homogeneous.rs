@@ -40,7 +40,7 @@ fn quotas(draft: &Draft) -> Vec<usize> {
     let quota = partitions / members.max(1);
     let mut larger = partitions % members.max(1);
     let quota_of = |(member, &size): (usize, &usize)| {
-        // Who has too few for a larger quota leaves it to others, as long as there are enough of them behind.
+        // A member with too few partitions for a larger quota leaves it to later members, if enough of them follow.
         let is_larger = larger > 0 && (size > quota || members - member <= larger);
         larger -= usize::from(is_larger);
         quota + usize::from(is_larger)
