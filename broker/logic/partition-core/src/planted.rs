@@ -6,13 +6,13 @@
 /// A bug in the replication protocol that somebody has shipped, or that this broker once had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// A new leader counts its log end as its own, although only flushed records count.
+    /// A new leader counts records that it has not flushed.
     LeadWithUnflushedEnd,
-    /// Replicas whose joining is under way do not hold the high watermark (KIP-497).
+    /// A replica that is joining the ISR does not hold back the high watermark (KIP-497).
     CountCommittedInSyncOnly,
     /// A replica joins the in-sync set whatever its broker epoch is (KIP-903).
     IgnoreBrokerEpoch,
-    /// A follower keeps records from below the leader's log start, although they may be others.
+    /// A follower keeps records from below the leader's log start, although they may differ from the leader's.
     DivergeBelowLogStart,
     /// A replica that is added again continues its earlier log across a gap.
     ContinueEarlierLog,

@@ -1,7 +1,7 @@
 //! Bugs that a test build can be made to have, so that the tests themselves can be tested: each must be caught.
 //!
 //! Without the feature `planted-bugs` no bug is ever there: [`is`] is a constant `false` and [`disk`] hands back what it got. With
-//! it, `MILENA_PLANTED_BUG` names the one bug of the process. `docs/planted-bugs.md` lists them with the tests that find them.
+//! it, `MILENA_PLANTED_BUG` names the one bug of the process. `docs/planted-bugs.md` is generated from the comments of [`Bug`].
 
 use std::sync::Arc;
 
@@ -13,25 +13,25 @@ mod lying_disk;
 /// A bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bug {
-    /// Records are acknowledged a moment before they are written.
+    /// Records are written 5 ms after they were acknowledged.
     AcknowledgeBeforeWrite,
-    /// With `flush.messages=1` records are acknowledged without having been synced.
+    /// With `flush.messages=1`, records are acknowledged without a sync.
     AcknowledgeBeforeSync,
-    /// The same for entries of the metadata log.
+    /// Entries of the metadata log are acknowledged without a sync.
     AcknowledgeMetadataBeforeSync,
-    /// A write of records that failed counts as one that did not.
+    /// A failed write of records counts as done.
     IgnoreWriteErrors,
-    /// A sync that failed counts as one that did not.
+    /// A failed sync counts as done.
     IgnoreSyncErrors,
-    /// Checksums of what producers send are not looked at.
+    /// The checksums of producers' batches are not verified.
     SkipCrcOfProducers,
     /// Bytes that come from the device are sent unverified.
     SkipCrcOfColdReads,
-    /// Opening a log forgets who wrote to it.
+    /// Opening a log forgets its producers.
     ForgetProducerState,
-    /// Recovery keeps what stands behind the last good batch.
+    /// Recovery keeps the bytes after the last good batch.
     KeepTornTail,
-    /// After a crash the log is believed to be as a clean stop leaves it.
+    /// After a crash, a log is opened as after a clean stop.
     TrustStaleCheckpoint,
     /// The recovery point is the log end, synced or not.
     RecoveryPointAhead,
@@ -41,13 +41,13 @@ pub enum Bug {
     ServeAboveHighWatermark,
     /// Fetch serves open transactions to readers of committed ones.
     ServeOpenTransactions,
-    /// A partition that moves to another log dir leaves its newest records behind.
+    /// A partition that moves to another log dir loses its newest records.
     LoseEndOfMove,
     /// A coordinator that loads its partition leaves out the last record.
     ForgetLastDecision,
     /// A coordinator answers before it has loaded its partition.
     ServeBeforeLoad,
-    /// An active controller answers from what it knows although no majority hears it.
+    /// An active controller answers although it has lost its majority.
     AnswerWithoutQuorum,
     /// A vote that arrives after a later acknowledgement counts as proof of an older disk.
     JudgeLateVote,
@@ -61,17 +61,17 @@ pub enum Bug {
     ForgetAbsentReplicas,
     /// Each marker of a request waits for the replication of the one before.
     WriteMarkersInTurn,
-    /// A compaction that begins inside a segment takes transactions that were aborted before for open.
+    /// A compaction that begins inside a segment treats transactions that were aborted earlier as open.
     ReopenAbortedTransactions,
-    /// A truncated log forgets its high watermark, and takes all its transactions for undecided.
+    /// A truncated log forgets its high watermark, and treats all its transactions as undecided.
     ForgetHighWatermark,
-    /// Followers do not hear of the leader's retention.
+    /// Followers are not told of the leader's retention.
     RetainInSilence,
     /// Gaps in a log that this broker has not compacted count as damage.
     CallGapsDamage,
     /// A follower names a segment after its log end, however wide the gap before the next batch is.
     OverflowSegment,
-    /// An adoption takes the oldest copy of Kafka's metadata, as it may if a node's own log won.
+    /// An adoption takes the oldest copy of Kafka's metadata.
     AdoptOldestLog,
     /// Producer ids begin at 0 again after an adoption.
     RestartProducerIds,
@@ -79,7 +79,7 @@ pub enum Bug {
     RaiseAdoptedFeatures,
     /// The coordinators write their newest record versions at every feature level.
     WriteNewestValues,
-    /// A new leader takes the holes between the stored ranges of a share group for finished records.
+    /// A new leader treats the holes between the stored ranges of a share group as finished records.
     SkipUnstoredRecords,
     /// A share consumer that ends its session releases the records of all members.
     ReleaseOthersRecords,
@@ -91,21 +91,21 @@ pub enum Bug {
     RetainBeforeCommit,
     /// A read that the store fails is answered with OFFSET_OUT_OF_RANGE.
     SkipUnreadableTier,
-    /// A broker without its lease answers reads from what it knows.
+    /// A broker without its lease still answers reads.
     AnswerAsFormerLeader,
     /// The logs of a disk that was away while the broker ran count as complete.
     TrustReturnedDisk,
-    /// A replica whose log starts behind the tier gets in sync, and as the leader moves the log start there.
+    /// A replica whose log starts after the tiered end gets in sync, and as the leader moves the log start there.
     DropTierAtGap,
-    /// After a restore the tier ends where the metadata says, although the log starts behind that.
+    /// After a restore the tier ends where the metadata says, although the log starts after that.
     CutTierToMetadata,
     /// The manifest with the highest version counts, also if it does not continue the committed one.
     TakeNewestManifest,
-    /// Every store that some broker has marked passes for that of the cluster.
+    /// Every store with a marker is accepted as the cluster's store.
     AcceptAnyStore,
     /// A follower with a full disk keeps segments that the tier has.
     KeepTieredOnFullDisk,
-    /// A replica that restarts from the tier takes the transactions at its end for open.
+    /// A replica that restarts from the tier treats the transactions at its end as open.
     ReopenTieredTransactions,
     /// A mirror's batches keep the leader epochs of the source.
     KeepSourceEpochs,
@@ -121,7 +121,7 @@ pub enum Bug {
     CopyOnlySetConfigs,
     /// A mirror copies the ACL that stops the source's producers.
     MirrorTheFence,
-    /// A follower takes each row of its leader for the answer to its newest fetch of that partition.
+    /// A follower treats each row of its leader as the answer to its newest fetch of that partition.
     RowAnswersNewestFetch,
     /// A leader counts the records that it has sent ahead as written by the follower.
     CountSentRecords,
@@ -129,9 +129,9 @@ pub enum Bug {
     ActBeforeRegistration,
     /// The way back names only the first partition that has records of its own.
     NameFirstPartition,
-    /// A forced cut-over takes its stop offset for the end of the shared history.
+    /// A forced cut-over treats its stop offset as the end of the shared history.
     PartAtStopOffset,
-    /// A topic that joins counts as complete at that moment.
+    /// A topic that joins a mirror counts as complete at that moment.
     JoinInTime,
     /// A copied group offset stays below the log start after the cut-over.
     KeepOffsetsBelowStart,

@@ -3,6 +3,7 @@
 use milena_partition_core::Bug;
 
 /// A bug in the replication protocol, planted in the core, in the broker around it, or in the controller.
+/// `docs/planted-bugs.md` is generated from these comments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
     /// An acknowledgement forgets the leader epoch of its append and only looks at the high watermark.
@@ -11,31 +12,31 @@ pub enum Planted {
     FlushedEndOnlyGrows,
     /// A sync that began before a truncation counts for what was written after it.
     CountOvertakenSync,
-    /// A new leader counts its log end as its own, although only flushed records count.
+    /// A new leader counts records that it has not flushed.
     LeadWithUnflushedEnd,
-    /// The controller elects an eligible replica beside a living in-sync one.
+    /// The controller elects an eligible replica although an in-sync one is alive.
     ElectEligibleBesideInSync,
     /// `acks=all` is acknowledged once the leader has appended.
     AcknowledgeBeforeReplication,
-    /// A follower of a new leader truncates its log to its own high watermark.
+    /// A follower of a new leader truncates its log to its own high watermark (KIP-101).
     TruncateToHighWatermark,
-    /// An answer without records erases the epoch of the last fetched record.
+    /// An answer without records erases the epoch of the last fetched record (KAFKA-15510).
     ForgetLastFetchedEpoch,
-    /// Replicas whose joining is under way do not hold the high watermark.
+    /// A replica that is joining the ISR does not hold back the high watermark (KIP-497).
     CountCommittedInSyncOnly,
-    /// A replica joins the in-sync set whatever its broker epoch is.
+    /// A replica joins the in-sync set whatever its broker epoch is (KIP-903).
     IgnoreBrokerEpoch,
-    /// A follower keeps records from below the leader's log start, although they may be others.
+    /// A follower keeps records from below the leader's log start, although they may differ from the leader's.
     DivergeBelowLogStart,
     /// A registration does not say that the broker had stopped cleanly.
     ForgetCleanStop,
-    /// The checkpoints go on listing a replica that has moved away.
+    /// The checkpoints still list a replica that has moved away when a topic of the same name is created.
     KeepCheckpointsOfRemoved,
     /// The cleaner removes tombstones that another replica lacks.
     ForgetAbsentReplicas,
     /// A replica that is added again continues its earlier log across a gap.
     ContinueEarlierLog,
-    /// Local retention removes a segment when its upload is sent to the controller.
+    /// Local retention removes a segment before the controller has committed its upload.
     RetainBeforeCommit,
     /// A read that the store fails is answered with OFFSET_OUT_OF_RANGE.
     SkipUnreadableTier,
