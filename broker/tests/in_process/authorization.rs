@@ -55,7 +55,7 @@ fn cve_2023_50976_every_version_of_every_api_is_guarded_as_in_kafka() {
 #[test]
 fn cve_2026_41115_the_page_names_the_permissions_that_are_checked() {
     let mut table = String::from("| API | permissions |\n|---|---|\n");
-    let path = in_workspace("docs/authorization.md");
+    let path = in_workspace("docs/authorization-reference.md");
     let page = fs::read_to_string(&path).unwrap();
     let (text, written) = page.split_at(page.find(&table).expect("the page ends with the table"));
     for api in APIS.iter().filter(|api| !api.permissions.is_empty()) {
