@@ -44,7 +44,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
     (
         "this broker sizes its own threads and queues",
         &[
@@ -69,13 +69,13 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
             "server.max.startup.time.ms",
         ],
     ),
-    ("segments grow with their data", &["log.preallocate"]),
+    ("segment files always grow as records are appended", &["log.preallocate"]),
     ("all listeners open at the same time", &["early.start.listeners"]),
     (
-        "a coordinator reads its log in pieces of its own size",
+        "coordinators choose the buffer size for loading their state",
         &["offsets.load.buffer.size", "transaction.state.log.load.buffer.size", "share.coordinator.load.buffer.size"],
     ),
-    ("two-phase commit is not served", &["transaction.two.phase.commit.enable"]),
+    ("two-phase commit is not supported", &["transaction.two.phase.commit.enable"]),
     ("share groups always use the assignor simple", &["group.share.assignors"]),
     ("streams groups always use the assignor sticky", &["group.streams.assignors"]),
     (
@@ -86,29 +86,22 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
         "this broker runs no Java plug-ins",
         &["group.share.dlq.manager.class.name", "group.streams.topology.description.plugin.class"],
     ),
+    ("followers always fetch with a minimum of one byte", &["replica.fetch.min.bytes"]),
+    ("a broker always attempts a controlled shutdown", &["controlled.shutdown.enable"]),
+    ("the controllers replicate their log with another protocol than Kafka's", &["controller.quorum."]),
+    ("each kind of request between nodes has its own timeout", &["controller.socket.timeout.ms", "request.timeout.ms"]),
+    ("a broker has no deadline for reporting a failed log dir", &["log.dir.failure.timeout.ms"]),
+    ("Kafka 4 has no such key for the traffic between brokers", &["inter.broker."]),
     (
-        "brokers find their own way to each other",
-        &[
-            "replica.fetch.min.bytes",
-            "controlled.shutdown.enable",
-            "controller.quorum.",
-            "controller.socket.timeout.ms",
-            "log.dir.failure.timeout.ms",
-            "request.timeout.ms",
-            "inter.broker.",
-        ],
+        "the metadata log has another format than Kafka's",
+        &["metadata.log.segment.", "metadata.max.", "internal.metadata."],
     ),
+    ("this broker has no switch for unstable APIs or features", &["unstable."]),
+    ("the throttle for moves between log dirs uses no sampling window", &["alter.log.dirs.replication.quota."]),
+    ("this broker does not use Kafka's Java metrics library", &["metric.reporters", "metrics.", "kafka.metrics."]),
+    ("the controller does not log its slowest events", &["controller.performance."]),
     (
-        "the metadata log is this broker's own",
-        &["metadata.log.segment.", "metadata.max.", "internal.metadata.", "unstable."],
-    ),
-    ("the rate of moves between log dirs is kept without a window", &["alter.log.dirs.replication.quota."]),
-    (
-        "metrics are not reported through Java classes",
-        &["metric.reporters", "metrics.", "kafka.metrics.", "controller.performance."],
-    ),
-    (
-        "tiered storage is this broker's own",
+        "tiered storage is built in, with its own metadata, caches, threads and throttles",
         &[
             "rsm.config.",
             "rlmm.config.",
@@ -123,7 +116,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
         ],
     ),
     (
-        "they choose among Java's implementations of TLS",
+        "this broker uses rustls instead of Java's TLS providers",
         &[
             "ssl.protocol",
             "ssl.provider",
@@ -133,9 +126,9 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
             "security.providers",
         ],
     ),
-    ("a single listener has only its own connection limits, TLS and SASL", &["listener.name."]),
+    ("only connection limits, TLS and SASL can be set per listener", &["listener.name."]),
     (
-        "Kafka 4 removed them",
+        "Kafka 4 removed these keys",
         &[
             "zookeeper.",
             "inter.broker.protocol.version",
@@ -268,10 +261,10 @@ pub(super) fn check(
 /// What a key means, and why it has no effect if it has none; `None` for a key that Kafka does not define.
 pub fn documentation(name: &str) -> Option<String> {
     let text = broker_key(name)?.definition.documentation;
-    // These tell themselves with which values the broker does not start.
-    let may_be_refused = PLUG_INS.iter().any(|(key, _)| *key == name);
+    // The effect of these keys depends on the class that they name, and their own text says how.
+    let explains_itself = name == "metric.reporters" || PLUG_INS.iter().any(|(key, _)| *key == name);
     Some(match reason(name) {
-        Some(reason) if !may_be_refused => format!("{text} This broker accepts it without effect, since {reason}."),
+        Some(reason) if !explains_itself => format!("{text} This broker accepts it without effect, since {reason}."),
         _ => text.to_owned(),
     })
 }
