@@ -1,4 +1,5 @@
-//! Every kind of finding. An id never changes: scripts and alerts rely on it. `docs/doctor.md` has a row for each one.
+//! Every kind of finding. An id never changes: scripts and alerts rely on it.
+//! `docs/doctor-reference.md` has a row for each one.
 //!
 //! A cause stands before its effects, and the report keeps this order.
 
@@ -504,7 +505,7 @@ mod tests {
 
     #[test]
     fn the_page_has_a_row_for_each_finding() {
-        let page = include_str!("../../../../docs/doctor.md");
+        let page = include_str!("../../../../docs/doctor-reference.md");
         let rows = page.lines().filter_map(|line| {
             let (id, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
             let (severity, _) = rest.split_once(" | ")?;
