@@ -32,7 +32,7 @@ use uuid::Uuid;
 
 use super::answer::Answer;
 use super::loader::{LoadError, load};
-use super::memory::Share;
+use super::memory::ShardUsage;
 use super::runtime::Surroundings;
 
 /// How long a shard waits before it tries again what the disk or the replicas refused.
@@ -87,7 +87,7 @@ struct Active<S: Shard> {
     end: Offset,
     /// What it has loaded lies below. An earlier leader may have acknowledged any of it.
     loaded_end: Offset,
-    memory: Share,
+    memory: ShardUsage,
     /// The first needed offset and `end`, as they were at the last [`Led::prune`].
     next_cut: (Offset, Offset),
 }
@@ -239,8 +239,8 @@ impl<S: Shard> Led<S> {
         let mut shard = S::new(self.leader_epoch);
         load(&self.partition, &mut shard, end)?;
         let seeds = StdRng::seed_from_u64(self.around.seed(&self.partition.topic_partition, self.leader_epoch));
-        let mut memory = Share::new(&self.around.memory);
-        memory.set(shard.weight());
+        let mut memory = ShardUsage::new(&self.around.memory);
+        memory.set_bytes(shard.weight());
         Ok(Active { shard, parked: HashMap::new(), tickets: 0, seeds, end, loaded_end: end, memory, next_cut: (0, 0) })
     }
 
@@ -361,7 +361,7 @@ impl<S: Shard> Led<S> {
             .await?;
         active.end = appended.info.last_offset + 1;
         active.shard.complete_transaction(producer, marker.result);
-        active.memory.set(active.shard.weight());
+        active.memory.set_bytes(active.shard.weight());
         Ok(appended.wait)
     }
 
@@ -403,7 +403,7 @@ impl<S: Shard> Led<S> {
         for change in soft {
             active.shard.apply_soft(change);
         }
-        active.memory.set(active.shard.weight());
+        active.memory.set_bytes(active.shard.weight());
         let end = if is_immediate { active.loaded_end } else { active.end };
         let wait = self.partition.until_committed(self.leader_epoch, end);
         if replies.is_empty() && effects.is_empty() {

@@ -1,74 +1,79 @@
-//! What coordinators keep in memory because clients brought it: all shards of the broker together, and how much that may be.
+//! Counts the memory that the coordinators of a broker use for groups, offsets and transactions.
+//!
+//! All shards count against one limit. This module refuses nothing: a shard gets [`Memory::free_bytes`] with each
+//! request, and decides itself. `docs/decisions/0010-memory-of-coordinators.md` has the reasons.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_replica::process_memory::memory_of_this_process;
 
-/// Of the process's memory, the part that is for what clients make coordinators keep. Answers that tell of it may take as much again.
-const PART: u64 = 4;
+/// The coordinators may use a quarter of the process's memory. Responses that describe their state may need as much again.
+const PROCESS_MEMORY_DIVISOR: u64 = 4;
 
-/// The memory that all shards share.
+/// The memory limit of all shards together, and their current usage.
 #[derive(Debug)]
 pub struct Memory {
-    most: usize,
-    taken: AtomicUsize,
+    bytes_max: usize,
+    bytes_used: AtomicUsize,
 }
 
 impl Memory {
-    /// Memory for `most` bytes.
-    pub fn new(most: usize) -> Arc<Self> {
-        Arc::new(Self { most, taken: AtomicUsize::new(0) })
+    /// Creates a limit of `bytes_max` bytes, with nothing used.
+    pub fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self { bytes_max, bytes_used: AtomicUsize::new(0) })
     }
 
-    /// A part of what this process may use.
+    /// Derives the limit from the memory that this process may use.
     pub(super) fn of_this_process() -> Arc<Self> {
-        Self::new(usize::try_from(memory_of_this_process() / PART).unwrap_or(usize::MAX))
+        Self::new(usize::try_from(memory_of_this_process() / PROCESS_MEMORY_DIVISOR).unwrap_or(usize::MAX))
     }
 
-    /// What nobody has taken. Shards that decide at the same moment may take a little more together.
-    pub(super) fn room(&self) -> usize {
-        self.most.saturating_sub(self.taken.load(Ordering::Relaxed))
+    /// Returns the bytes left below the limit. It reserves nothing, so shards that decide concurrently may exceed the limit a little.
+    pub(super) fn free_bytes(&self) -> usize {
+        self.bytes_max.saturating_sub(self.bytes_used.load(Ordering::Relaxed))
     }
 
-    /// Says so when it becomes nearly full, not with every refusal.
-    fn notice(&self, before: usize, after: usize) {
-        let (most, nearly_full) = (self.most, self.most - self.most / 8);
+    /// Logs a warning when the usage rises to seven eighths of the limit. One for each refused request would flood the log.
+    fn warn_if_nearly_full(&self, before: usize, after: usize) {
+        let bytes_max = self.bytes_max;
+        let nearly_full = bytes_max - bytes_max / 8;
         if before < nearly_full && after >= nearly_full {
             tracing::warn!(
                 target: "kafka.coordinator",
-                "groups, offsets and transactions take {after} of {most} bytes: clients that bring much are refused"
+                "groups, offsets and transactions take {after} of {bytes_max} bytes: clients that bring much are refused"
             );
         }
     }
 }
 
-/// What one shard has taken, as long as it lives.
+/// The bytes that one shard counts against the [`Memory`]. Dropping it frees them.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(super) struct ShardUsage {
     memory: Arc<Memory>,
-    taken: usize,
+    bytes: usize,
 }
 
-impl Share {
+impl ShardUsage {
     pub(super) fn new(memory: &Arc<Memory>) -> Self {
-        Self { memory: Arc::clone(memory), taken: 0 }
+        Self { memory: Arc::clone(memory), bytes: 0 }
     }
 
-    /// The shard weighs so much now.
-    pub(super) fn set(&mut self, weight: usize) {
-        if weight != self.taken {
-            let growth = weight.wrapping_sub(self.taken);
-            let before = self.memory.taken.fetch_add(growth, Ordering::Relaxed);
-            self.memory.notice(before, before.wrapping_add(growth));
-            self.taken = weight;
+    /// Records the shard's current size, and updates the total.
+    pub(super) fn set_bytes(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            // If the shard has shrunk, the difference wraps around, and adding it lowers the total.
+            let difference = bytes.wrapping_sub(self.bytes);
+            let before = self.memory.bytes_used.fetch_add(difference, Ordering::Relaxed);
+            self.memory.warn_if_nearly_full(before, before.wrapping_add(difference));
+            self.bytes = bytes;
         }
     }
 }
 
-impl Drop for Share {
+impl Drop for ShardUsage {
     fn drop(&mut self) {
-        self.set(0);
+        self.set_bytes(0);
     }
 }
 
@@ -77,16 +82,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_gives_back_what_it_does_not_keep_any_more() {
+    fn a_shard_frees_memory_when_it_shrinks_or_is_dropped() {
         let memory = Memory::new(100);
-        let (mut one, mut other) = (Share::new(&memory), Share::new(&memory));
-        one.set(30);
-        other.set(50);
-        one.set(10);
-        assert_eq!(memory.room(), 40);
-        other.set(200);
-        assert_eq!(memory.room(), 0);
+        let (mut one, mut other) = (ShardUsage::new(&memory), ShardUsage::new(&memory));
+        one.set_bytes(30);
+        other.set_bytes(50);
+        one.set_bytes(10);
+        assert_eq!(memory.free_bytes(), 40);
+        other.set_bytes(200);
+        assert_eq!(memory.free_bytes(), 0);
         drop(other);
-        assert_eq!(memory.room(), 90);
+        assert_eq!(memory.free_bytes(), 90);
     }
 }

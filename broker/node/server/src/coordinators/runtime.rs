@@ -45,7 +45,7 @@ pub struct Surroundings<S: Shard> {
     pub clock: Arc<dyn Clock>,
     /// Where its randomness comes from.
     pub seed: u64,
-    /// The memory for what clients bring.
+    /// The memory limit that all shards of the broker count against.
     pub memory: Arc<Memory>,
     /// Who does what shards want done.
     pub effects: mpsc::UnboundedSender<S::Effect>,
@@ -79,7 +79,7 @@ impl<S: Shard> Surroundings<S> {
     pub(super) fn moment<T>(&self, decide: impl FnOnce(Moment<'_, S::Settings>) -> T) -> T {
         let (image, settings) = (self.replicas.image(), self.live.settings());
         let settings = (self.settings)(&settings);
-        decide(Moment { now: self.now(), wall: self.wall(), image: &image, settings, room: self.memory.room() })
+        decide(Moment { now: self.now(), wall: self.wall(), image: &image, settings, room: self.memory.free_bytes() })
     }
 
     pub(super) fn effect(&self, effect: S::Effect) {
