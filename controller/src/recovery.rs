@@ -162,7 +162,7 @@ impl Recovery {
         let snapshot = snapshot_of(image, last, membership.encode().map_err(unreadable)?, Some(last));
 
         let (mut segments, _) = Segments::open(Arc::clone(&self.disk), &dir, self.config.segment_bytes)?;
-        // No log may be newer than the vote.
+        // The vote comes first: the log's last term must never be above it.
         segments.write(&[Frame::Vote(Vote { term: last.term, node: me, committed: false })])?;
         segments.sync()?;
         snapshot::write(disk, &dir, &snapshot)?;
@@ -170,7 +170,7 @@ impl Recovery {
         segments.sync()?;
 
         disk.replace(&dir.join(JOINED), b"").map_err(failed("write", &dir))?;
-        // These say what the node owed to the old quorum.
+        // These files apply only to the old quorum.
         for name in [crate::past::catching_up::FILE, crate::past::starts::FILE] {
             match disk.remove_file(&dir.join(name)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {

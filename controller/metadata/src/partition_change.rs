@@ -15,14 +15,14 @@ use crate::image::{FeaturesImage, PartitionRegistration};
 use crate::reassignment::Reassignment;
 use crate::record::{LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord};
 
-/// Which leader is wanted.
+/// The kind of a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
     /// The first replica if it may lead, else as `Online`.
     Preferred,
     /// The present leader if it may stay, else any replica that lost nothing.
     Online,
-    /// As `Online`, else any replica that is there, even if records are lost.
+    /// As `Online`, else any available replica, even if records are lost.
     Unclean,
 }
 
@@ -35,7 +35,7 @@ pub struct Fallback {
     pub unclean: Option<i32>,
 }
 
-/// A change of one partition in the making.
+/// Builds the record for a change of one partition.
 pub struct PartitionChange<'a> {
     /// The state before.
     pub partition: &'a PartitionRegistration,
@@ -63,7 +63,7 @@ pub struct PartitionChange<'a> {
     pub replica_with_loss: Option<i32>,
     /// The choices by the replicas' logs.
     pub fallback: Fallback,
-    /// Where replicas are wanted, and which of them a reassignment adds and removes.
+    /// The wanted replicas, and which of them a reassignment adds and removes.
     pub target: Reassignment,
 }
 
@@ -112,12 +112,13 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// The record that makes the change; None when nothing changes.
+    /// Returns the record that makes the change, or `None` if nothing changes.
     pub fn build(mut self) -> Option<PartitionChangeRecord> {
         if let Some((replicas, isr)) = self.target.completed(&self.target_isr) {
             self.target = Reassignment { replicas, adding: Vec::new(), removing: Vec::new() };
             self.target_isr = isr;
         }
+
         let partition = self.partition;
         let mut record = PartitionChangeRecord::new(self.topic_id, self.partition_id);
         let mut target_isr = self.target_isr.clone();
@@ -140,7 +141,7 @@ impl<'a> PartitionChange<'a> {
             }
         }
 
-        // A replica that has gone must not fetch any longer, and the leader epoch says so.
+        // Naming the same leader again raises the leader epoch, which fences the fetches of a removed replica.
         if record.leader == NO_LEADER_CHANGE
             && partition.has_leader()
             && partition.replicas.iter().any(|replica| !self.target.replicas.contains(replica))
@@ -177,8 +178,8 @@ impl<'a> PartitionChange<'a> {
         self.elr_enabled && isr.len() < self.min_isr.min(self.target.replicas.len())
     }
 
-    /// Who is eligible after the change: nobody while enough replicas are in sync, else everybody who was eligible or in
-    /// sync before, is not in sync now and did not stop uncleanly.
+    /// Returns the ELR after the change. It is empty while enough replicas are in sync. Otherwise it has each replica that
+    /// was eligible or in sync before, is not in sync now, and did not stop uncleanly.
     fn target_elr(&self) -> Vec<i32> {
         if !self.keeps_eligible(&self.target_isr) {
             return Vec::new();
@@ -212,6 +213,8 @@ impl<'a> PartitionChange<'a> {
         if let Some(replica) = replicas.iter().find(|replica| lost_nothing(**replica)) {
             return clean(*replica);
         }
+
+        // No in-sync or eligible replica can lead, so any other leader may lack records.
         if let Some(leader) = self.fallback.best.filter(|_| self.empties_isr() && target_elr.is_empty()) {
             return Elected { leader, unclean: true };
         }

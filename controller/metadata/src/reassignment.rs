@@ -1,4 +1,4 @@
-//! Replicas on their way to other brokers (KIP-455).
+//! Reassignments of replicas to other brokers (KIP-455).
 //!
 //! While a reassignment runs, a partition has its old and its new replicas. It ends with the change that brings the last
 //! added replica into sync; from then on the removed ones are gone. Source: `PartitionReassignmentReplicas`,
@@ -7,14 +7,14 @@
 use crate::image::PartitionRegistration;
 use crate::record::PartitionChangeRecord;
 
-/// The replicas of a partition, with those that come and go.
+/// The replicas of a partition, with those that a reassignment adds and removes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassignment {
-    /// All that there are, the preferred leader first.
+    /// All replicas, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those that come.
+    /// The replicas that are being added.
     pub adding: Vec<i32>,
-    /// Those that go when the others have come.
+    /// The replicas that are removed when the reassignment completes.
     pub removing: Vec<i32>,
 }
 
@@ -23,7 +23,7 @@ fn without(all: &[i32], some: &[i32]) -> Vec<i32> {
 }
 
 impl Reassignment {
-    /// What is under way, or nothing.
+    /// Returns the current state. Without a reassignment, `adding` and `removing` are empty.
     pub fn of(partition: &PartitionRegistration) -> Reassignment {
         Reassignment {
             replicas: partition.replicas.clone(),
@@ -32,7 +32,7 @@ impl Reassignment {
         }
     }
 
-    /// From the present replicas to `wanted`. What one under way has added still counts as added, so that it can be given up.
+    /// Starts a reassignment to `wanted`. Replicas that a running one has added still count as added, so that a cancellation removes them.
     ///
     /// An added replica that is out of sync and no longer wanted must never become a full replica: its broker would trust a log from an
     /// earlier assignment. So it goes at once. Without a leader it may have the best log, and then it is in both lists.
@@ -51,8 +51,8 @@ impl Reassignment {
         Reassignment { replicas, adding, removing }
     }
 
-    /// Back to the replicas from before, with the in-sync ones among them. The last part tells whether records may be lost:
-    /// then none of them is in sync.
+    /// Returns the original replicas, their ISR, and whether the cancellation is unclean. It is unclean if no original replica
+    /// is in sync: records may then be lost.
     pub fn cancelled(partition: &PartitionRegistration) -> (Reassignment, Vec<i32>, bool) {
         let replicas = without(&partition.replicas, &partition.adding_replicas);
         let mut isr = without(&partition.isr, &partition.adding_replicas);
@@ -63,19 +63,19 @@ impl Reassignment {
         (Reassignment { replicas, adding: Vec::new(), removing: Vec::new() }, isr, is_unclean)
     }
 
-    /// How many replicas there are when it is over.
+    /// Returns the number of replicas after the reassignment.
     pub fn final_count(&self) -> usize {
         without(&self.replicas, &self.removing).len()
     }
 
-    /// The replicas and the in-sync ones after its end; `None` if nothing is under way, or if it cannot end yet.
+    /// Returns the replicas and the ISR after completion, or `None` if no reassignment runs or it cannot complete yet.
     pub(crate) fn completed(&self, isr: &[i32]) -> Option<(Vec<i32>, Vec<i32>)> {
         if self.adding.is_empty() && self.removing.is_empty() {
             return None;
         }
         let (replicas, isr) = (without(&self.replicas, &self.removing), without(isr, &self.removing));
         let all_in_sync = |some: &[i32]| some.iter().all(|replica| isr.contains(replica));
-        // With fewer replicas than before, one that is not in sync would leave the partition with less than it has.
+        // If the replication factor falls, all remaining replicas must be in sync. Otherwise the ISR could shrink too far.
         let adding = without(&self.adding, &self.removing);
         let is_complete = !isr.is_empty()
             && !replicas.is_empty()
@@ -84,7 +84,7 @@ impl Reassignment {
         is_complete.then_some((replicas, isr))
     }
 
-    /// Notes what differs from the state before.
+    /// Writes the lists that have changed into the record.
     pub(crate) fn set_changes(&self, partition: &PartitionRegistration, record: &mut PartitionChangeRecord) {
         let changed = |now: &Vec<i32>, before: &Vec<i32>| (now != before).then(|| now.clone());
         record.replicas = changed(&self.replicas, &partition.replicas);

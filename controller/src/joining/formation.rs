@@ -58,13 +58,13 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
         let mut heard = BTreeMap::new();
         let mut silent = Vec::new();
         let mut asking: FuturesUnordered<_> = others.iter().map(|node| ask(peers, *node)).collect();
-        // A slow node may be the one with a past. Only an answer that there is a quorum ends the wait for it.
+        // A slow node may be the only one with metadata, so wait for all, unless one reports an existing quorum.
         while !heard.values().any(|standing| *standing == Standing::Formed)
             && let Some((id, answer)) = asking.next().await
         {
             match answer {
                 Ok(welcome) => {
-                    // One that is starting may have lost its metadata: a new cluster must not pass for its old one.
+                    // A starting node may have lost its metadata. A new cluster must not take the id of its old one.
                     if let Some(cluster_id) =
                         welcome.cluster_id.as_ref().filter(|_| welcome.standing != Standing::Starting)
                     {
@@ -75,6 +75,7 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
                 Err(error) => silent.push(format!("{id} ({error})")),
             }
         }
+
         match decide(1 + others.len(), &heard, begun.elapsed()) {
             Some(Beginning::Form) if peers.has_lost_log => peers.refusals.note_own(LOST),
             Some(beginning) => {
@@ -85,6 +86,7 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
             None if peers.has_lost_log && heard.len() == others.len() => peers.refusals.note_own(LOST),
             None => {}
         }
+
         if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
             tracing::info!("Waiting for the other voters of the metadata quorum; {}", awaited(&silent, &heard));
             said = Some(Instant::now());

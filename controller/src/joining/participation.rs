@@ -75,7 +75,8 @@ fn founder(id: i32) -> NodeId {
     NodeId { id, directory_id: Uuid::nil() }
 }
 
-/// What `members`, the last ones in this node's log, make of it. A disk that joined later is no founder's, although the log that it is given names one.
+/// Decides this node's member id and part from `members`, the newest membership in its log. A disk that joined later is no founder, even if
+/// the log that it received names a founder with its `node.id`.
 ///
 /// An observer always asks to be taken in: its leader may have forgotten it.
 pub(crate) async fn part(
@@ -90,6 +91,8 @@ pub(crate) async fn part(
         let is_founder = !has_joined && members.is_some_and(|members| members.voters.contains(&founder(me.id)));
         return Ok((if is_founder { founder(me.id) } else { me }, Part::Newcomer(Role::Observer)));
     }
+
+    // The log names no members yet: the node founds a quorum or joins one.
     let Some(members) = members else {
         if !peers.is_static()
             && *beginning == QuorumBeginning::Alone
@@ -104,12 +107,15 @@ pub(crate) async fn part(
         }
         return Ok(if peers.is_static() { begin_static(peers).await } else { begin_dynamic(peers, beginning).await });
     };
+
     if members.voters.contains(&me) {
         return Ok((me, Part::Known));
     }
     if members.voters.contains(&founder(me.id)) && !has_joined {
         return Ok((founder(me.id), Part::Known));
     }
+
+    // The log does not name this node as a voter, so another controller must admit it.
     let is_alone = if peers.is_static() {
         peers.others().next().is_none()
     } else {

@@ -58,7 +58,7 @@ pub enum MetadataLogError {
 }
 
 impl MetadataLogError {
-    /// Whether only room is wanted, or a descriptor.
+    /// Whether the cause is only a lack of disk space or of file descriptors.
     pub(crate) fn is_full(&self) -> bool {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded, io::ErrorKind::FileTooLarge];
         // EMFILE and ENFILE have no kind of their own: without a descriptor there is no next segment, but nothing is broken.
@@ -81,7 +81,7 @@ impl View {
         self.entries.back().map(|entry| entry.id).or(self.marks.purged)
     }
 
-    /// Takes a frame as a fact; the error says why it cannot follow on what is there.
+    /// Applies a frame. The error says why it cannot follow the earlier frames.
     pub(crate) fn apply(&mut self, frame: Frame) -> Result<(), String> {
         match frame {
             // A segment repeats the marks, it does not change them; the first one of all sets them.
@@ -90,7 +90,7 @@ impl View {
             Frame::Entry(entry) => {
                 let follows = match (self.entries.back(), self.marks.purged) {
                     (Some(last), _) => entry.id.index == last.id.index + 1,
-                    // What stood between may have gone with the segment that held it; the purge that allowed it comes later in the stream.
+                    // The entries in between may have been in a deleted segment. Their purge then comes later in the stream.
                     (None, Some(purged)) => entry.id.index > purged.index,
                     (None, None) => true,
                 };
@@ -166,6 +166,7 @@ impl Segments {
         if let Some(unused) = &tail.unused {
             remove(disk.as_ref(), dir, unused)?;
         }
+
         let (chain, file, position) = if let Some(active) = chain.back() {
             let path = segment_path(dir, active.number);
             let file = disk.open(&path, Open::Write).map_err(failed("open", &path))?;
@@ -188,6 +189,7 @@ impl Segments {
             let (file, position) = create_segment(disk.as_ref(), dir, 0, view.marks)?;
             (VecDeque::from([Segment { number: 0, index_max: None }]), file, position)
         };
+
         let marks = view.marks;
         let mut reserve = Reserve::new(dir);
         reserve.refill(&*disk);
@@ -254,6 +256,7 @@ impl Segments {
         {
             return Err(error);
         }
+
         let active = self.chain.back_mut().expect("there is always an active segment");
         let mut buffer = BytesMut::new();
         for frame in frames {
@@ -266,9 +269,10 @@ impl Segments {
                 _ => {}
             }
         }
+
         let path = self.active_path();
         let mut wanted = buffer.len().max(1) as u64;
-        // The part that was written is written over.
+        // A retry overwrites what a failed write has left.
         while let Err(error) = self.file.write_all_at(&buffer, self.position).map_err(failed("write", &path)) {
             if !error.is_full() || !self.reserve.release(&*self.disk, wanted) {
                 return Err(error);
@@ -289,11 +293,13 @@ impl Segments {
     }
 
     fn roll(&mut self) -> Result<(), MetadataLogError> {
+        // Recovery accepts a torn tail only in the last segment.
         self.try_sync()?;
+
         let number = self.active_number() + 1;
         let (file, position) = match create_segment(self.disk.as_ref(), &self.dir, number, self.marks) {
             Err(error) if error.is_full() => {
-                // Half a segment would be taken for one that was never used, which is right only for the last one.
+                // Remove the partial file: recovery accepts a segment without a header only as the last one.
                 let path = segment_path(&self.dir, number);
                 match self.disk.remove_file(&path) {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -308,6 +314,7 @@ impl Segments {
             }
             created => created?,
         };
+
         self.chain.push_back(Segment { number, index_max: None });
         self.file = file;
         self.position = position;
@@ -354,6 +361,7 @@ fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Seg
         if place > 0 && numbers.get(place - 1) != Some(&(number - 1)) {
             return Err(MetadataLogError::Missing { path: segment_path(dir, number - 1) });
         }
+
         let bytes = Bytes::from(disk.read(&path).map_err(failed("read", &path))?);
         let mut segment = Segment { number, index_max: None };
         let found = read_segment(&path, &bytes, &mut segment, view)?;
@@ -362,6 +370,7 @@ fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Seg
         if found.torn && (!is_last || frame::was_durable(number, &bytes, found.end as usize)) {
             return Err(damaged());
         }
+
         if found.end > 0 {
             chain.push_back(segment);
             tail = found;
@@ -372,6 +381,7 @@ fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Seg
             return Err(damaged());
         }
     }
+
     view.check().map_err(|reason| MetadataLogError::Contradiction { path: dir.to_owned(), reason })?;
     Ok((chain, tail))
 }

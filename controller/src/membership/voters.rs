@@ -106,7 +106,7 @@ pub(crate) struct Quorum<'a> {
 }
 
 impl VoterRequest {
-    /// The member of the quorum that changes; of a voter that is added, the new one.
+    /// Checks the request, and returns the voter to add, remove or update.
     pub(crate) fn check(&self, quorum: &Quorum<'_>) -> Result<NodeId, VoterRefusal> {
         use VoterRefusalKind::{
             DuplicateVoter, InconsistentClusterId, InvalidRequest, UnsupportedVersion, VoterNotFound,
@@ -119,10 +119,11 @@ impl VoterRequest {
                 format!("The given id \"{given}\" doesn't match the cluster id \"{ours}\""),
             );
         }
+
         let (name, doing) = match &self.change {
             VoterChange::Add(_) => ("Add", Some("adding")),
             VoterChange::Remove => ("Remove", Some("removing")),
-            // A static quorum hears of it, too: it becomes dynamic with what its voters have told.
+            // A static quorum accepts updates, too: it needs them to become dynamic.
             VoterChange::Update { .. } => ("Update", None),
         };
         if self.voter.id < 0 || self.voter.directory_id.is_nil() {
@@ -145,6 +146,7 @@ impl VoterRequest {
                 format!("Cluster doesn't support {doing} voter because the kraft.version feature is 0"),
             );
         }
+
         let voter = replica_key(self.voter);
         let voters: Vec<String> = quorum.voters.iter().copied().map(replica_key).collect();
         let voters = voters.join(", ");
@@ -155,6 +157,7 @@ impl VoterRequest {
         };
         let kraft_version = if quorum.is_static { STATIC } else { DYNAMIC };
         let known = quorum.voters.iter().find(is_meant).copied();
+
         match &self.change {
             VoterChange::Add(_) if quorum.voters.iter().any(|known| known.id == self.voter.id) => refuse(
                 DuplicateVoter,
@@ -178,7 +181,7 @@ impl VoterRequest {
     }
 }
 
-/// What the voters of a static quorum have told its leader of themselves. The log must name them with it before the quorum can be dynamic.
+/// The endpoints and directory ids that the voters of a static quorum have sent to its leader. The log must have them before the quorum can be dynamic.
 #[derive(Debug, Default)]
 pub(crate) struct Introductions {
     term: u64,
@@ -200,7 +203,7 @@ impl Introductions {
         }
     }
 
-    /// What the log has to note of these voters; `None` unless all have told the leader of `term` that they support it.
+    /// Returns the notes to write for these voters, or `None` unless all have told the leader of `term` that they support a dynamic quorum.
     pub(crate) fn of_all(&self, term: u64, voters: &BTreeSet<NodeId>) -> Option<BTreeMap<NodeId, MemberNote>> {
         let note = |voter: &NodeId| {
             // A disk that replaces another is taken in before it counts.

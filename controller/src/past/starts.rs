@@ -169,9 +169,10 @@ impl Starts {
         (state.stage == Stage::Kept).then_some(state.own)
     }
 
-    /// Another node tells its start; an older release tells none.
+    /// Records the start that another node reports, or refuses it as an older copy. An older release reports none.
     pub(crate) async fn heard(self: &Arc<Self>, node: NodeId, start: Option<Start>) -> Result<(), OlderCopy> {
         let Some(start) = start.filter(|_| node.directory_id != self.own_disk) else { return Ok(()) };
+
         {
             let mut state = self.state.lock();
             let has_room = state.others.len() < DISKS_MAX;
@@ -181,7 +182,7 @@ impl Starts {
                     let older = OlderCopy { newest: known.newest };
                     match (known.refused.replace(start.id) == Some(start.id), start.number) {
                         (true, _) => {}
-                        // It hears of its earlier starts, and comes again.
+                        // The refusal tells the node of its earlier starts, and it connects again.
                         (false, 1) => tracing::info!("Node {} has a new disk with its old directory.id", node.id),
                         (false, _) => tracing::error!("Node {} is refused: {older}", node.id),
                     }
@@ -200,6 +201,7 @@ impl Starts {
                 Some(_) | None => return Ok(()),
             }
         }
+
         self.keep().await;
         Ok(())
     }

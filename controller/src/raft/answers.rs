@@ -120,11 +120,13 @@ impl Answering for Answers {
         let Some(node) = self.node.get() else {
             return Answer::Refused("it is starting".to_owned());
         };
+
         // A node may have begun to catch up since its start, and this request may make it a voter.
         node.raft.runtime_config().elect(node.may_lead());
         if node.catching_up.is_on() && matches!(request, Request::Vote { .. } | Request::PreVote { .. }) {
             return Answer::Refused("it has yet to receive what was committed".to_owned());
         }
+
         match request {
             Request::Vote { vote, last, transfer } => {
                 let mut request = VoteRequest::new(to_raft_vote(vote), last.map(to_raft_id));
@@ -146,6 +148,7 @@ impl Answering for Answers {
                 if let Some(refusal) = contradicting(node, vote, entries.iter().map(|entry| entry.id).chain(previous)) {
                     return refusal;
                 }
+
                 let entries = match entries.into_iter().map(to_raft_entry).collect::<io::Result<_>>() {
                     Ok(entries) => entries,
                     Err(error) => return refused(error),
@@ -156,6 +159,7 @@ impl Answering for Answers {
                     entries,
                     leader_commit: committed.map(to_raft_id),
                 };
+
                 let appended = node.raft.append_entries(request).await;
                 if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
                     node.leader_heard.note(vote.node.id);
@@ -163,6 +167,7 @@ impl Answering for Answers {
                 if appended.is_ok() && node.catching_up.is_on() {
                     node.catch_up(vote.term, committed);
                 }
+
                 appended.map_or_else(refused, |response| {
                     Answer::Append(match response {
                         AppendEntriesResponse::Success => Appended::All,
@@ -181,7 +186,7 @@ impl Answering for Answers {
             Request::Join { member, role } => node.admit(member, role).await,
             Request::Submit { operation, timeout_ms } => self.submit(operation, timeout_ms).await,
             Request::Reach { offset, timeout_ms } => {
-                // Whoever asks waits no longer than this either, and goes on in any case.
+                // The caller has the same timeout, and continues in either case.
                 let _ = timeout(Duration::from_millis(u64::from(timeout_ms)), self.published.reached(offset)).await;
                 Answer::Reached
             }
@@ -236,7 +241,7 @@ fn voted(response: &VoteResponse<TypeConfig>) -> Answer {
     }
 }
 
-/// Takes over the leader's snapshot. Raft stops at one that no leader of that vote can have, so it is checked before.
+/// Installs the leader's snapshot. It is checked first, because Raft stops on a snapshot that is newer than the leader's vote.
 async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) -> Answer {
     let snapshot = match Snapshot::decode(last, file) {
         Ok(snapshot) if last.term <= vote.term => snapshot,
@@ -247,16 +252,19 @@ async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) 
         Ok(membership) => membership,
         Err(error) => return refused(error),
     };
+
     if let Some(refusal) = unreadable(node, vote, snapshot.records.iter()) {
         return refusal;
     }
     if let Some(refusal) = contradicting(node, vote, std::iter::once(last)) {
         return refusal;
     }
+
     if !node.snapshots.receive(&snapshot).await {
         sleep(NO_ROOM).await;
         return refused("its disk is full");
     }
+
     let last_membership = StoredMembershipOf::<TypeConfig>::new(snapshot.membership_at.map(to_raft_id), membership);
     let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(to_raft_id(last)), last_membership };
     let snapshot = SnapshotOf::<TypeConfig, Arc<Snapshot>> { meta, snapshot: Arc::new(snapshot) };

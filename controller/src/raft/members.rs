@@ -16,9 +16,9 @@ use crate::{
 
 /// How long a newcomer may take to receive the log.
 const CATCH_UP: Duration = Duration::from_mins(1);
-/// Time between two looks at the voters.
+/// How often the leader checks the voters.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// Beside so many observers, a new one waits a while for others that start with it.
+/// With this many observers, a new one waits for [`GATHER`], so that nodes that start together join in one entry.
 const MANY_OBSERVERS: usize = 20;
 const GATHER: Duration = Duration::from_millis(500);
 
@@ -156,7 +156,7 @@ impl RaftNode {
         removed.map(drop).map_err(|error| error.to_string())
     }
 
-    /// The newcomer votes once it has the log: until then the quorum could stand still for want of its vote.
+    /// The newcomer votes once it has the log: before that, the quorum could stall without its vote.
     async fn replace_voter(&self, newcomer: NodeId) -> Result<(), String> {
         // The address is taken from each node's own configuration.
         let added = self.raft.add_learner(newcomer, BasicNode::default(), false).await;
@@ -167,6 +167,7 @@ impl RaftNode {
         };
         let copied = self.raft.wait(Some(CATCH_UP)).metrics(has_log, "the newcomer has the log").await;
         copied.map_err(|error| error.to_string())?;
+
         // The first entry may have waited long for a majority. The old disk may have made it, and then keeps its vote.
         let living = self.living_others();
         if let Some(old) = living.iter().find(|node| node.id == newcomer.id && **node != newcomer) {

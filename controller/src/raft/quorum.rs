@@ -1,4 +1,4 @@
-//! The quorum as its leader can tell it.
+//! Describes the quorum as its leader sees it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -50,6 +50,7 @@ pub(crate) fn quorum_status(
     let last_index = metrics.last_log_index;
     let membership = metrics.membership_config.membership();
     let notes = notes(membership);
+
     let replica = |node: NodeId, is_voter: bool| {
         let note = notes.get(&node).cloned().unwrap_or_default();
         let mut replica = QuorumReplica {
@@ -68,12 +69,14 @@ pub(crate) fn quorum_status(
             let profile = if node == member { Some(peers.profile.clone()) } else { peers.profiles.of(node.id) };
             replica.endpoints = profile.map(|profile| profile.endpoints).unwrap_or_default();
         }
+
         if node == member {
             let seen = if leads { now } else { -1 };
             replica.log_end_offset = recent.end_offset(last_index);
             (replica.last_fetch_timestamp, replica.last_caught_up_timestamp) = (seen, seen);
             return replica;
         }
+
         let matched = metrics.replication.as_ref().and_then(|nodes| nodes.get(&node).copied().flatten());
         let heard = metrics.heartbeat.as_ref().and_then(|nodes| nodes.get(&node)?.as_ref());
         if let Some(heard) = heard {
@@ -81,13 +84,14 @@ pub(crate) fn quorum_status(
         }
         if let Some(matched) = matched.map(from_raft_id).map(|id: LogId| id.index) {
             replica.log_end_offset = recent.end_offset(Some(matched));
-            // It had everything until the leader wrote the next entry.
+            // The replica was caught up until the leader wrote the next entry.
             let missed = recent.applied_at(matched + 1).map(|at| now - at.elapsed().as_millis() as i64);
             let heard_at = replica.last_fetch_timestamp;
             replica.last_caught_up_timestamp = missed.map_or(heard_at, |missed| missed.min(heard_at));
         }
         replica
     };
+
     // As in Kafka, a new leader knows an observer once that has answered it.
     let is_gone = |node: &NodeId| {
         let heard = metrics.heartbeat.as_ref().and_then(|nodes| nodes.get(node)?.as_ref());

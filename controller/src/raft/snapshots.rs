@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use crate::{raft::RaftNode, timers::at};
 
-/// When the metadata is worth a snapshot.
+/// The limits that trigger a snapshot.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SnapshotLimits {
     /// Bytes of entries that the newest snapshot may lack.
     pub(crate) bytes: u64,
-    /// How long it may lack an entry; zero stands for ever.
+    /// How long it may lack an entry; zero means no limit.
     pub(crate) interval: Duration,
 }
 
@@ -55,7 +55,8 @@ impl RaftNode {
                 let metrics = metrics.borrow_watched();
                 (metrics.last_applied.next_index(), metrics.snapshot.next_index())
             };
-            // Only a Raft that has stopped does not hear what follows.
+
+            // The triggers below fail only if Raft has stopped.
             if newest > covered {
                 covered = newest;
                 unsaved = Unsaved { counted: covered, ..Unsaved::default() };
@@ -63,13 +64,15 @@ impl RaftNode {
                     let _ = self.raft.trigger().purge_log(last).await;
                 }
             }
+
             let now = Instant::now();
             unsaved.add(applied, self.log.bytes(unsaved.counted..applied), now);
             if unsaved.need_snapshot(limits, now) {
                 let _ = self.raft.trigger().snapshot().await;
-                // A snapshot that is being made already may lack some of them; they are counted again when it is there.
+                // A snapshot in progress may lack some of these entries. They are counted again when it is complete.
                 unsaved = Unsaved { counted: applied, ..Unsaved::default() };
             }
+
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() { pending::<()>().await },
                 () = at(unsaved.deadline(limits)) => {}

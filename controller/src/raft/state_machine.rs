@@ -255,7 +255,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let membership = encode_membership(self.membership.membership())?;
         let membership_at = self.membership.log_id().map(from_raft_id);
         let image = Arc::clone(&self.image);
-        // Of a snapshot up to no entry openraft keeps nothing.
+
+        // openraft discards a snapshot that covers no entry.
         let nothing = SnapshotOf::<TypeConfig, Arc<Snapshot>> {
             meta: SnapshotMetaOf::<TypeConfig> { last_log_id: None, ..meta.clone() },
             snapshot: Arc::new(Snapshot {
@@ -267,15 +268,17 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             }),
         };
         let Some(last) = self.applied.map(from_raft_id) else { return Ok(nothing) };
+
         let snapshot = match self.store.write(move || snapshot_of(&image, last, membership, membership_at).into()).await
         {
-            // The log has all that would be in it.
+            // Nothing is lost: the log still has these entries.
             Err(error) if is_full(&error) => {
                 tracing::warn!("No room for a snapshot of the metadata; it is tried again later: {error}");
                 return Ok(nothing);
             }
             written => written?,
         };
+
         tracing::info!("Snapshot of the metadata at offset {} written", self.image.offset);
         Ok(SnapshotOf::<TypeConfig, Arc<Snapshot>> { meta, snapshot })
     }

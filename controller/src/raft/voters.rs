@@ -42,6 +42,8 @@ impl RaftNode {
         if is_changing {
             return Answer::VoterChanged(Err(VoterRefusal::busy()));
         }
+
+        // A request names a voter by its key, which may differ from its id in Raft.
         let notes = notes(self.raft.server_metrics().borrow_watched().membership_config.membership());
         let by_key: BTreeMap<NodeId, NodeId> =
             notes.iter().map(|(member, note)| (note.key(*member), *member)).collect();
@@ -57,14 +59,16 @@ impl RaftNode {
             Ok(voter) => voter,
             Err(refusal) => return Answer::VoterChanged(Err(refusal)),
         };
+
         let member = by_key.get(&voter).copied().unwrap_or(voter);
-        // What the log says of one voter of a quorum that was static, it says of all.
+        // In a quorum that was static, the log has the directory id of every voter or of none.
         let has_directories = notes.values().any(|note| note.directory_id.is_some());
         let at = |endpoints: &Endpoints| {
             let directory_id = has_directories.then_some(request.voter.directory_id);
             let note = MemberNote { endpoints: endpoints.clone(), directory_id, is_unregistered: false };
             ChangeMembers::SetNodes(BTreeMap::from([(member, BasicNode::new(note))]))
         };
+
         let change = match &request.change {
             VoterChange::Add(endpoints) => {
                 if let Err(refusal) = self.may_vote((member, voter), endpoints, quorum.listener).await {
@@ -73,7 +77,7 @@ impl RaftNode {
                 ChangeMembers::Batch(vec![at(endpoints), ChangeMembers::AddVoterIds(BTreeSet::from([member]))])
             }
             VoterChange::Remove if member == self.member => {
-                // Another leader removes this one, so that there is always one.
+                // The leader hands over first and lets its successor remove it, so that the quorum keeps a leader.
                 self.hand_over().await;
                 let leader = self.watch().leader().filter(|leader| *leader != self.member);
                 if leader.is_some() {
@@ -88,6 +92,7 @@ impl RaftNode {
             }
             VoterChange::Update { endpoints, .. } => at(endpoints),
         };
+
         // A voter that is removed goes on as an observer.
         match self.raft.change_membership(change, true).await {
             Ok(_) => {
@@ -125,7 +130,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Whether an observer has the log, and is where it is said to be: else the quorum could stand still for want of its vote.
+    /// Checks that an observer has the log and answers at its endpoint. Otherwise the quorum could stall without its vote.
     async fn may_vote(
         &self,
         (member, observer): (NodeId, NodeId),
@@ -138,7 +143,7 @@ impl RaftNode {
         };
         let caught_up = self.raft.wait(Some(CATCH_UP)).metrics(has_log, "the new voter has the log").await;
         caught_up.map_err(|_| VoterRefusal::lagging(observer))?;
-        // Only now: nobody can have this node connect to an address unless a known observer is to vote.
+        // Connect only after that check, so that a request without a known observer cannot make this node connect anywhere.
         match endpoints.0.iter().find(|endpoint| listener == Some(&endpoint.name)) {
             Some(endpoint) if is_there(&self.peers, observer, endpoint).await => Ok(()),
             _ => Err(VoterRefusal::not_ready(observer)),

@@ -32,6 +32,7 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &AlterPartiti
         let code = ResponseError::StaleBrokerEpoch.code();
         return answer(Vec::new(), AlterPartitionResponse::default().with_error_code(code));
     }
+
     let mut records = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -72,6 +73,7 @@ fn alter(
     let topic = image.topics.by_id(topic_id).ok_or(ResponseError::UnknownTopicId)?;
     let partition = topic.partitions.get(&wanted.partition_index).ok_or(ResponseError::UnknownTopicOrPartition)?;
     check(image, leader, partition, wanted, isr)?;
+
     let log_epoch = wanted.unknown_tagged_fields.get(&LOG_EPOCH).and_then(|bytes| bytes.first_chunk());
     if let Some(log_epoch) = log_epoch.map(|bytes| i32::from_be_bytes(*bytes)) {
         if !(partition.leader_epoch..=LOG_EPOCH_MAX).contains(&log_epoch) {
@@ -94,10 +96,11 @@ fn alter(
     change.target_isr = isr.iter().map(|replica| replica.broker_id.0).collect();
     change.target_leader_recovery_state = wanted.leader_recovery_state;
     let Some(record) = change.build() else { return Ok(PartitionRegistration::clone(partition)) };
+
     let changed = partition.merge(&record);
     let deposes_the_leader = record.leader != NO_LEADER_CHANGE && record.leader != leader;
     records.push(Record::PartitionChange(record));
-    // The record counts despite the error: the error tells the former leader to wait for the new metadata.
+    // The record is written despite the error: the error tells the former leader to wait for the new metadata.
     if deposes_the_leader { Err(ResponseError::NewLeaderElected) } else { Ok(changed) }
 }
 
@@ -121,6 +124,7 @@ fn check(
     if wanted.partition_epoch < partition.partition_epoch {
         return Err(ResponseError::InvalidUpdateVersion);
     }
+
     let members: BTreeSet<i32> = isr.iter().map(|replica| replica.broker_id.0).collect();
     let is_sound = members.len() == isr.len()
         && members.contains(&partition.leader)
@@ -134,7 +138,8 @@ fn check(
     if !is_sound || !is_state_possible {
         return Err(ResponseError::InvalidRequest);
     }
-    // A last fetch may have been under way when the replica was reported lost.
+
+    // The leader may still propose a replica whose last fetch arrived after its log dir was reported lost.
     let is_lost = |id: i32| !partition.isr.contains(&id) && !is_directory_online(image, partition, id);
     if isr.iter().all(|replica| may_be_in_sync(image, replica) && !is_lost(replica.broker_id.0)) {
         Ok(())

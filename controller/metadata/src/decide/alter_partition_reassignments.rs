@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (key 45): moves replicas to other brokers, or gives a move up (KIP-455).
+//! AlterPartitionReassignments (key 45): moves replicas to other brokers, or cancels a move (KIP-455).
 //!
 //! Versions 0-1: v1 can forbid another replication factor. The checks and their order are those of
 //! `ReplicationControlManager.alterPartitionReassignments`.
@@ -83,8 +83,9 @@ fn reassign(
         }
         (change.target, change.target_isr) = (target, isr);
     }
+
     if let Some(mut record) = change.build() {
-        // A new replica lies in the broker's only log dir, or where the broker will say.
+        // A new replica gets its broker's only log dir. A broker with several assigns one later.
         let directory = |id: &i32| partition.directory(*id).unwrap_or_else(|| default_directory(&image.brokers, *id));
         record.directories = record.replicas.as_ref().map(|replicas| replicas.iter().map(directory).collect());
         records.push(Record::PartitionChange(record));

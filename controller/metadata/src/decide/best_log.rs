@@ -118,7 +118,7 @@ impl<'a> Candidates<'a> {
         self.replicas.iter().find(|replica| replica.may_begin_anew()).map(|replica| replica.id)
     }
 
-    /// The replica that leads without an unclean election being asked for.
+    /// Returns the replica to elect even if unclean elections are off, or `None` if the partition must wait.
     fn best(&self) -> Option<i32> {
         if let [only] = &*self.replicas
             && only.may_lead()
@@ -141,7 +141,7 @@ impl<'a> Candidates<'a> {
         }
 
         let highest = ranked.iter().map(|(_, rank)| rank).max()?;
-        // Of equal logs the last leader's leads, as in Kafka. It reports while it is still fenced, so the election waits for it.
+        // Among equal logs the last leader wins, as in Kafka. It reports while it is still fenced, so the election waits for it.
         if let Some(leader) = self.last_leader().filter(|leader| self.rank(leader).as_ref() == Some(highest))
             && leader.is_directory_online
         {
@@ -156,7 +156,7 @@ impl<'a> Candidates<'a> {
             let is_silent_last_leader = replica.report.is_none() && Some(replica.id) == self.last_leader;
             (!replica.has_lost_all(), is_silent_last_leader, self.rank(replica))
         };
-        // Of equal ones `max_by_key` takes the last.
+        // `max_by_key` returns the last of equal replicas, so the reversed order prefers the first.
         self.replicas.iter().rev().filter(|replica| replica.may_lead()).max_by_key(order).map(|replica| replica.id)
     }
 

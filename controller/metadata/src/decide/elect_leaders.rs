@@ -1,4 +1,4 @@
-//! ElectLeaders (key 43): the preferred leader, or any that is there.
+//! ElectLeaders (key 43): elects the preferred replica, or any available one.
 //!
 //! Versions 0-2: v1 adds the type of election (KIP-460). A null list means all partitions, and then those that need no
 //! election get no row, though their topics are listed.
@@ -30,9 +30,10 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &ElectLeaders
         Ok(_) if request.timeout_ms <= 0 => Err(ApiError::without_message(ResponseError::RequestTimedOut)),
         other => other,
     };
+
     let mut records = Vec::new();
     let (error_code, results) = match election {
-        // Version 0 has no error but those of the rows.
+        // Version 0 has no top-level error code.
         Err(error) => (if version == 0 { 0 } else { error.code }, refuse_all(request, &error)),
         Ok(election) => (0, elect_all(context, request, election, &mut records)),
     };
@@ -79,6 +80,7 @@ fn elect_all(
     let (mut results, mut elections) = (Vec::new(), Elections { records, partitions: BTreeSet::new() });
     let result =
         |topic: TopicName, rows| ReplicaElectionResult::default().with_topic(topic).with_partition_result(rows);
+
     match &request.topic_partitions {
         Some(topics) => {
             for topic in topics {
@@ -120,6 +122,7 @@ fn elect(
         .partitions
         .get(&partition_id)
         .ok_or_else(|| unknown(format!("No such partition as {name}-{partition_id}")))?;
+
     let not_needed = match election {
         Election::Preferred => partition.has_preferred_leader(),
         Election::Online | Election::Unclean => partition.has_leader(),
@@ -128,8 +131,10 @@ fn elect(
         let message = "Leader election not needed for topic partition.";
         return Err(ApiError::new(ResponseError::ElectionNotNeeded, message));
     }
+
     let elected = leadership::elect(context, topic, partition_id, partition, |change, candidates| {
         change.election = election;
+        // Only this request of an operator may elect a replica without a log while another may have records.
         change.fallback.unclean = change.fallback.unclean.or_else(|| candidates.without_log());
     });
     match elected {
