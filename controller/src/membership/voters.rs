@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::kafka_uuid;
+use milena_protocol::{BrokenInvariant, invariant, kafka_uuid};
 
 use crate::{endpoints::Endpoints, membership::member_note::MemberNote, node::NodeId};
 
@@ -214,6 +214,23 @@ impl Introductions {
     }
 }
 
+/// Checks new voters that `leader` has chosen itself, without an administrator's request.
+///
+/// `before` comes from the metadata log, so nothing is assumed about it.
+pub(crate) fn check_next_voters(
+    leader: NodeId,
+    before: &BTreeSet<NodeId>,
+    after: &BTreeSet<NodeId>,
+) -> Result<(), BrokenInvariant> {
+    invariant!(!after.is_empty(), "no voter is left of {before:?}");
+    invariant!(after.contains(&leader) || !before.contains(&leader), "the leader {leader} removes itself");
+    for added in after.difference(before) {
+        let votes = after.iter().filter(|voter| voter.id == added.id).count();
+        invariant!(votes == 1, "node {} has {votes} votes in {after:?}", added.id);
+    }
+    Ok(())
+}
+
 /// A member as Kafka's messages show it.
 fn replica_key(node: NodeId) -> String {
     let directory_id =
@@ -252,6 +269,18 @@ mod tests {
         assert_eq!(check(node(-1, 103), add()), Err(InvalidRequest));
         assert_eq!(check(node(3, 103), VoterChange::Add(endpoints("OTHER://c:9093"))), Err(InvalidRequest));
         assert_eq!(check(node(2, 103), add()), Err(DuplicateVoter), "a replaced disk needs the old one removed first");
+    }
+
+    #[test]
+    fn a_leader_keeps_its_vote_and_gives_no_node_a_second_one() {
+        invariant::return_errors_on_this_thread();
+        let before = BTreeSet::from([node(1, 101), node(2, 102)]);
+        let holds =
+            |after: &[NodeId]| check_next_voters(node(1, 101), &before, &after.iter().copied().collect()).is_ok();
+        assert!(holds(&[node(1, 101), node(2, 103)]));
+        assert!(!holds(&[]));
+        assert!(!holds(&[node(2, 102)]));
+        assert!(!holds(&[node(1, 101), node(2, 102), node(2, 103)]));
     }
 
     #[test]

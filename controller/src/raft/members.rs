@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use openraft::{BasicNode, ChangeMembers, RaftMetrics, async_runtime::watch::WatchReceiver};
 
 use crate::{
-    membership::Members,
+    membership::{Members, voters::check_next_voters},
     node::NodeId,
     peers::message::{Answer, Role},
     raft::{
@@ -128,7 +128,13 @@ impl RaftNode {
             // A change takes two entries. Between them the quorum needs both majorities, and refuses other changes.
             Some(Step::Change(voters))
         } else {
-            next_step(me, &voters, &self.caught_up(), profile).filter(|_| peers.is_static())
+            let step = next_step(me, &voters, &self.caught_up(), profile).filter(|_| peers.is_static());
+            if let Some(Step::Change(next)) = &step
+                && self.check_voters(&voters, next).is_err()
+            {
+                return;
+            }
+            step
         };
 
         match step {
@@ -178,9 +184,18 @@ impl RaftNode {
             return Err(format!("node {} does not answer", newcomer.id));
         }
 
-        let others = self.members().0.voters.into_iter().filter(|voter| voter.id != newcomer.id);
+        let before = self.members().0.voters;
+        let others = before.iter().copied().filter(|voter| voter.id != newcomer.id);
         let voters: BTreeSet<NodeId> = others.chain([newcomer]).collect();
+        self.check_voters(&before, &voters)?;
         self.raft.change_membership(voters, false).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Logs an ERROR if a change of the voters breaks an invariant. The caller must then not propose it.
+    fn check_voters(&self, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) -> Result<(), String> {
+        let Err(broken) = check_next_voters(self.member, before, after) else { return Ok(()) };
+        tracing::error!("The voters of the metadata quorum are left unchanged: {broken}");
+        Err(broken.to_string())
     }
 
     /// Whether this node is a voter. During a change, the old voters count too.
