@@ -138,6 +138,7 @@ impl Follower {
         let log_end_offset = log.log_end_offset;
         let is_empty = log.log_start_offset == log_end_offset;
         self.may_have_earlier_log &= !is_empty && !self.planted.is(Bug::ContinueEarlierLog);
+
         match *answer {
             // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
             FetchAnswer::Records { batches: Some(batches), gap_end, .. }

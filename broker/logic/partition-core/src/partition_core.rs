@@ -23,7 +23,7 @@ use crate::sequence_gaps::SequenceGaps;
 pub struct Effects {
     /// This broker leads from now on: the log begins this epoch (`Log::start_leader_epoch`).
     pub start_leader_epoch: Option<LeaderEpoch>,
-    /// The high watermark is another one (`Log::on_high_watermark`); waiting fetches may go on.
+    /// The high watermark has changed (`Log::on_high_watermark`); waiting fetches may go on.
     pub high_watermark: Option<Offset>,
     /// The leader's log starts here (`Log::increment_log_start_offset`).
     pub log_start_offset: Option<Offset>,
@@ -156,12 +156,14 @@ impl PartitionCore {
         if is_over || registration.partition_epoch <= self.partition_epoch {
             return Effects::default();
         }
+
         let is_new_epoch = registration.leader_epoch > self.leader_epoch;
-        // Whoever leads in the next epoch, too, has led without a break. In one that was skipped, another may have.
+        // A leader that also leads the next epoch has led without a break. Another broker may have led a skipped epoch.
         let is_next_epoch = registration.leader_epoch == self.leader_epoch + 1;
         self.partition_epoch = registration.partition_epoch;
         self.leader_epoch = registration.leader_epoch;
         self.is_doubted &= !registration.isr.contains(&self.local);
+
         let mut effects = Effects::default();
         if registration.leader == self.local {
             if let Role::Led(leader) = &mut self.role
@@ -278,6 +280,7 @@ impl PartitionCore {
         if let Role::Led(leader) = &self.role {
             self.cleaned_everywhere = leader.cleaned_everywhere(self.log.cleaned);
         }
+
         match &self.role {
             Role::Led(leader) if leader.has_enough_in_sync(&self.settings) => {
                 let own_end_offset = match self.settings.counts_flushed() {
@@ -379,14 +382,16 @@ impl PartitionCore {
         if !leader.accepts(fetch, context) {
             return Err(Refusal::NotLeader);
         }
+
         leader.on_offsets(fetch);
         let log = self.log;
         let position = read_position(fetch.fetch_offset, fetch.last_fetched_epoch, log.log_start_offset, epoch_end)?;
         if fetch.fetch_offset > log.log_end_offset && position == ReadPosition::Agrees {
             return Err(Refusal::OffsetOutOfRange);
         }
+
         let mut effects = Effects::default();
-        // What it has from before the log start may be other records. It drops them when it hears where this log starts.
+        // The follower's records below this log's start may differ. It drops them when it learns that start.
         let may_differ = fetch.fetch_offset == log.log_start_offset && fetch.log_start_offset < fetch.fetch_offset;
         if position == ReadPosition::Agrees && !may_differ {
             leader.on_fetch(fetch, log.log_end_offset, context);
@@ -471,6 +476,7 @@ impl PartitionCore {
         if !is_present {
             return effects;
         }
+
         match outcome {
             AlterPartitionOutcome::Committed { leader_epoch, partition_epoch, isr }
                 if *leader_epoch == self.leader_epoch && *partition_epoch >= self.partition_epoch =>

@@ -95,8 +95,8 @@ impl RemoteReplica {
         self.cleaned = fetch.cleaned;
     }
 
-    /// The leader's log grows beyond `end_before`. Who had everything had it until now, also if it last fetched long ago: it
-    /// does not ask again for a partition that nobody writes to.
+    /// The leader's log grows beyond `end_before`. A follower at that offset was caught up until now, even if its
+    /// last fetch is old: it does not fetch an idle partition again.
     pub(crate) fn on_append(&mut self, end_before: Offset, now: Timestamp) {
         if self.log_end_offset == end_before {
             self.last_caught_up_ms = self.last_caught_up_ms.max(now);

@@ -7,8 +7,9 @@
 //!                                '- may be lost by a power cut -'
 //! ```
 //!
-//! Here a log is opened, rolled, synced, closed and asked about itself; what makes it longer is in `append`, what makes it shorter in `cut`, `set_aside` and `compact`, how it gets to another log dir in `move_to`. A full disk changes
-//! nothing, a broken one takes the log offline. Syncing happens outside the append lock ([`SyncHandle`]).
+//! This file opens, rolls, syncs and closes a log. `append` makes it longer; `cut`, `set_aside` and `compact` make it
+//! shorter; `move_to` moves it to another log dir. A full disk changes nothing, a broken one takes the log offline.
+//! Syncing happens outside the append lock ([`SyncHandle`]).
 //! Source: `UnifiedLog`, `LocalLog`. Absent: high watermark (the broker's; passed in), timers.
 
 mod append;
@@ -105,7 +106,7 @@ pub struct Log {
     lost_from: Option<Offset>,
     log_end_offset: Offset,
     recovery_point: Offset,
-    /// As the log has last heard it.
+    /// The last high watermark that the log was given.
     high_watermark: Offset,
     /// The last stable offset at that high watermark. Only a truncation may reopen a transaction below it.
     stable_offset: Offset,
@@ -115,7 +116,7 @@ pub struct Log {
     closed_unsynced: Offset,
     last_flush_time: Timestamp,
     unsynced: UnsyncedFiles,
-    /// Grows when the log is cut: a sync that began before proves nothing about what was written after the cut since.
+    /// Counts the truncations. A sync that began before one does not cover the records written after it.
     truncations: u64,
     producers: ProducerState,
     /// Offsets of the `.snapshot` files.
@@ -133,7 +134,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Open the log in a directory, or create it. A crash's traces are put right; the report says what that took.
+    /// Opens the log in a directory, or creates it. It recovers from a crash, and the report says what that changed.
     ///
     /// # Errors
     /// [`StorageError`]: `Corrupt` if bytes that were promised to be safe are bad, `InconsistentTopicId` if the directory is another topic's.
@@ -143,12 +144,14 @@ impl Log {
         let loaded = recovery::load(&open, &place)?;
         let segments: Arc<[Arc<Segment>]> = loaded.segments.into();
         let leader_epochs = Arc::new(loaded.leader_epochs);
+
         // A crash may have come between a truncation and the cleaner's checkpoint. Later records are not compacted.
         let is_in_log = |dirty: Offset| dirty <= loaded.log_end_offset;
         let first_dirty_offset =
             open.first_dirty_offset.map(|dirty| if is_in_log(dirty) { dirty } else { loaded.log_start_offset });
         let first_dirty_offset =
             first_dirty_offset.or(loaded.report.has_unlisted_holes.then_some(loaded.log_start_offset));
+
         // The cleaner reads only closed segments, and only decided transactions.
         let active_base = segments.last().map_or(0, |active| active.base_offset());
         let cleanable_end = loaded.producers.first_unstable_offset().unwrap_or(active_base).min(active_base);
@@ -166,6 +169,7 @@ impl Log {
             leader_epochs: Arc::clone(&leader_epochs),
             stop_offset: None,
         };
+
         let recovery_point =
             if open.clean_shutdown { loaded.log_end_offset } else { open.recovery_point.min(loaded.log_end_offset) };
         let mut log = Log {
@@ -198,6 +202,7 @@ impl Log {
             is_offline: false,
             broken_invariant: None,
         };
+
         for segment in &loaded.unsynced {
             log.unsynced.add_segment(segment);
         }
@@ -212,6 +217,7 @@ impl Log {
             let synced = log.sync_handle().sync()?;
             log.on_synced(&synced, open.now);
         }
+
         log.publish();
         log.check_online()?;
         Ok((log, loaded.report))
@@ -291,7 +297,7 @@ impl Log {
         // If a power cut took the end of this segment and left the next one, the hole would pass for the work of compaction.
         if self.reader.is_compacted() && self.recovery_point < self.log_end_offset {
             let closing = Arc::clone(self.active());
-            // Without a descriptor no sync has failed.
+            // A lack of file descriptors is not a failed sync, so the log stays online.
             closing
                 .sync(false)
                 .map_err(|error| if error.is_out_of_descriptors() { error } else { self.broken(error) })?;
@@ -416,7 +422,7 @@ impl Log {
         self.log_end_offset
     }
 
-    /// Where it stands, all told.
+    /// Its offsets and its last leader epoch.
     pub fn position(&self) -> LogPosition {
         LogPosition {
             log_start_offset: self.log_start_offset,
@@ -491,7 +497,7 @@ impl Log {
         Ok(())
     }
 
-    /// On a full disk they are written with a later append or at the stop: every batch carries its epoch, so nothing is lost meanwhile.
+    /// On a full disk, a later append or the stop writes the epochs. Every batch carries its epoch, so none is lost.
     fn write_leader_epochs_when_there_is_room(&mut self) -> Result<(), DiskError> {
         match self.write_leader_epochs() {
             Err(error) if !error.is_full() => Err(self.broken(error)),

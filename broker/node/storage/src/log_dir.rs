@@ -145,6 +145,7 @@ impl LogDir {
             io::ErrorKind::WouldBlock => LogDirError::Locked(path.to_owned()),
             _ => DiskError::new("lock", &lock_path)(error).into(),
         })?;
+
         let mut dir = LogDir {
             disk,
             descriptors,
@@ -155,12 +156,14 @@ impl LogDir {
             damaged_checkpoints: Vec::new(),
             _lock: lock,
         };
+
         if let Some(bytes) = dir.read(META_PROPERTIES)? {
             let decoded = MetaProperties::decode(&bytes).map_err(|reason| dir.corrupt(META_PROPERTIES, reason))?;
             dir.meta_properties = Some(decoded);
         }
         dir.clean_shutdown =
             dir.read(CLEAN_SHUTDOWN)?.map(|bytes| CleanShutdown { broker_epoch: broker_epoch_in(&bytes) });
+
         for kind in OffsetCheckpoint::ALL {
             let bytes = dir.read(kind.file_name())?.unwrap_or_default();
             let entries = checkpoint::decode_offsets(&bytes).unwrap_or_else(|reason| {

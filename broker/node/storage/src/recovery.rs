@@ -1,10 +1,10 @@
-//! Opening a partition directory: what a crash left is put right, then the log's state is read.
+//! Opens a partition directory: recovers from a crash, then reads the log's state.
 //!
 //! After a clean stop only the tail after the last index entry is walked. After any other stop the segments from the one
 //! that holds the recovery point on are read whole: every checksum is verified, the log is cut at the first bad batch,
 //! indexes, leader epochs and producer state are made anew. Below the recovery point nothing is ever cut: those bytes were
-//! on stable storage, so that a bad batch there is a failing disk and the log is not opened. Opening changes nothing that
-//! opening again would not change in the same way; a crash at any moment of it is harmless. `cut` sets aside what follows
+//! on stable storage, so that a bad batch there is a failing disk and the log is not opened. Opening can be
+//! repeated with the same result, so a crash at any moment of it is harmless. `cut` sets aside what follows
 //! the damage, `leftovers` finishes what was interrupted, `overflow` renames what an earlier release misnamed, `rebuild`
 //! verifies a segment, `snapshots` finds where producer state starts. Source: `LogLoader`.
 
@@ -142,6 +142,7 @@ impl Loader<'_> {
                 snapshots.insert(offset);
             }
         }
+
         let mut orphans = Vec::new();
         for entry in listing {
             for suffix in [INDEX, TIME_INDEX, TRANSACTION_INDEX] {
@@ -154,6 +155,7 @@ impl Loader<'_> {
                 }
             }
         }
+
         for name in orphans {
             self.remove(&name)?;
         }
@@ -174,10 +176,12 @@ impl Loader<'_> {
         } else {
             segments.partition_point(|segment| segment.base_offset() <= open.recovery_point).saturating_sub(1)
         };
+
         self.drop_snapshots_below(&mut snapshots, files.keys().next().copied().unwrap_or(open.log_start_offset))?;
         let flushed = segments.get(..first_unflushed).unwrap_or_default();
         let mut unsynced = self.rebuild_unsound_indexes(flushed, files, &mut snapshots)?;
         let (mut leader_epochs, mut leader_epochs_changed) = self.leader_epochs(listing, &segments, first_unflushed)?;
+
         let mut producers = ProducerState::default();
         let mut log_end_offset = match segments.last() {
             None => open.log_start_offset.max(0),
@@ -205,6 +209,7 @@ impl Loader<'_> {
                 end
             }
         };
+
         if log_end_offset < open.log_start_offset {
             // Everything that is left lies below the log start, and its producer state lacks the batches up to there. The segments
             // are set aside, because the checkpoint may be that of another log with this name.
@@ -222,6 +227,7 @@ impl Loader<'_> {
             self.names_changed = true;
             segments.push(Arc::new(Segment::create(self.place, log_end_offset, open.now)?));
         }
+
         let first_base = segments.first().map_or(0, |segment| segment.base_offset());
         let log_start_offset = open.log_start_offset.max(first_base);
         // An epoch that began at the log end has no records yet; it stays, and the next one replaces it.
@@ -231,6 +237,7 @@ impl Loader<'_> {
         let began = leader_epochs.entries().first().map(|first| first.start_offset.max(open.log_start_offset));
         let lost_from = began.filter(|began| may_be_lost && *began < log_start_offset);
         leader_epochs_changed |= leader_epochs.truncate_from_start(lost_from.unwrap_or(log_start_offset));
+
         if first_unflushed >= files.len() {
             self.drop_snapshots(&mut snapshots, log_end_offset)?;
             let (state, from) = self.newest_snapshot(&mut snapshots, log_end_offset, &segments)?;
@@ -242,15 +249,18 @@ impl Loader<'_> {
         if !self.lacks_snapshots {
             self.remove_stray_snapshots(&mut snapshots, &segments)?;
         }
+
         if open.first_dirty_offset.is_none() && open.config.cleanup_policy.compact {
             self.report.has_unlisted_holes |= unless_damaged(has_hole(&segments))? == Some(true);
         }
+
         if planted::is(Bug::ForgetProducerState) {
             producers = ProducerState::default();
         }
         if planted::is(Bug::ReuseOffset) && log_end_offset > log_start_offset {
             log_end_offset -= 1;
         }
+
         Ok(Loaded {
             segments,
             log_start_offset,
@@ -267,7 +277,8 @@ impl Loader<'_> {
         })
     }
 
-    /// Epochs from the checkpoint, up to the segments that are verified; read from the log again where that is missing, not to be understood or of another log.
+    /// The epochs below the unflushed segments, and whether they differ from the checkpoint. They are read from the
+    /// batches if the checkpoint is missing, unreadable or belongs to another log.
     fn leader_epochs(
         &mut self,
         listing: &[DirEntry],
@@ -293,6 +304,7 @@ impl Loader<'_> {
                 return Ok((of_the_log.unwrap_or(epochs), true));
             }
         }
+
         let epochs = epochs_of(known)?;
         let changed = !epochs.entries().is_empty();
         Ok((epochs, changed))
@@ -315,17 +327,19 @@ impl Loader<'_> {
     fn recover_tail(&mut self, tail: &mut Tail<'_>) -> Result<Offset, StorageError> {
         let Some(first) = tail.segments.get(tail.first_unflushed) else { return Ok(self.open.log_start_offset) };
         let first_base = first.base_offset();
-        // Snapshots after this point are made again: the bytes they sum up may be cut.
+
+        // Later snapshots are written again, because the batches that they cover may be cut.
         self.drop_snapshots(tail.snapshots, first_base)?;
         let known = tail.segments.get(..tail.first_unflushed).unwrap_or_default();
         let (state, from) = self.newest_snapshot(tail.snapshots, first_base, known)?;
         *tail.producers = state;
         let oldest = known.first().map_or(first_base, |segment| segment.base_offset());
         replay(known, from.max(oldest), first_base, |header, marker| apply(tail.producers, header, marker))?;
-        // A snapshot of an older place is dropped below as a stray one: what was read from it must be found again.
+        // The older snapshot may be removed later as a stray one, so its producers need a snapshot here.
         if from != first_base && !tail.producers.is_empty() {
             self.snapshot_tail(tail, first_base)?;
         }
+
         let mut end = first_base;
         let mut index = tail.first_unflushed;
         while let Some(segment) = tail.segments.get(index).map(Arc::clone) {
@@ -342,6 +356,7 @@ impl Loader<'_> {
             if is_hole && self.open.recovery_point == 0 && self.open.is_foreign {
                 (is_hole, self.report.has_unlisted_holes) = (false, true);
             }
+
             if is_hole || segment.base_offset() < end {
                 if is_flushed {
                     let reason = format!("the segment begins at offset {} where {end} is next", segment.base_offset());
@@ -350,6 +365,7 @@ impl Loader<'_> {
                 self.remove_segments_from(tail, index)?;
                 break;
             }
+
             if index > tail.first_unflushed {
                 self.snapshot_tail(tail, segment.base_offset())?;
             }
@@ -358,6 +374,7 @@ impl Loader<'_> {
                 self.remove_segments_from(tail, index)?;
             }
         }
+
         if end > tail.segments.first().map_or(0, |segment| segment.base_offset()) {
             self.snapshot_tail(tail, end)?;
         }
@@ -366,7 +383,7 @@ impl Loader<'_> {
 
     /// The log was cut before segment number `index`.
     fn remove_segments_from(&mut self, tail: &mut Tail<'_>, index: usize) -> Result<(), DiskError> {
-        // Newest first: at every moment the rest is a log.
+        // Newest first, so that a crash leaves no hole.
         while tail.segments.len() > index
             && let Some(removed) = tail.segments.pop()
         {
@@ -391,6 +408,7 @@ impl Loader<'_> {
         {
             return Err(CorruptFile { path: segment.path(LOG), position, reason }.into());
         }
+
         *end = scanned.next_offset;
         if planted::is(Bug::KeepTornTail) {
             scanned.recovered.valid_bytes = scanned.file_bytes;
@@ -400,6 +418,7 @@ impl Loader<'_> {
         if is_cut {
             self.cut_tail(segment, valid_bytes..scanned.file_bytes)?;
         }
+
         self.write_indexes(segment, scanned.recovered)?;
         if segment.has_transaction_index() || !aborted.is_empty() {
             let entries: Vec<u8> = aborted.iter().flat_map(AbortedTransaction::encode).collect();
@@ -472,7 +491,7 @@ fn has_hole(segments: &[Arc<Segment>]) -> Result<bool, ReadError> {
     Ok(false)
 }
 
-/// A log that is damaged where it was sound once is opened all the same: who reads it there is told.
+/// Returns `None` for damage in flushed segments. The log still opens, and a read of that place gets the error.
 fn unless_damaged<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
     match read {
         Err(ReadError::Corrupt(_) | ReadError::Undecodable(_)) => Ok(None),

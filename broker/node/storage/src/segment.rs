@@ -82,7 +82,7 @@ impl Place {
         Arc::clone(&self.dir.read())
     }
 
-    /// Give the directory another name. Who looks for a file in it meanwhile waits and finds it there.
+    /// Give the directory another name. A concurrent lookup of a file waits, and then uses the new name.
     pub(crate) fn rename_dir(&self, to: &Path) -> Result<(), DiskError> {
         let mut dir = self.dir.write();
         self.disk().rename(&dir, to).map_err(DiskError::new("rename", &dir))?;
@@ -127,7 +127,7 @@ struct State {
     pending_offsets: Vec<OffsetIndexEntry>,
     pending_times: Vec<TimeIndexEntry>,
     has_transaction_index: bool,
-    /// Grows with each change of `.txnindex`, and what of it a sync has covered.
+    /// Counts the changes of `.txnindex`. The next field is the count that the last sync covered.
     transaction_index_version: u64,
     transaction_index_synced: u64,
     recent: Recent,
@@ -250,7 +250,7 @@ impl Segment {
         let position = self.size();
         let mut written = position;
         for piece in bytes.chunks(piece_bytes) {
-            // The path is made only for an error: this is every append's way.
+            // The path is built only for an error, because every append runs this code.
             file.write_all_at(piece, written).map_err(|error| DiskError::new("append to", &self.path(LOG))(error))?;
             written += piece.len() as u64;
         }
@@ -282,6 +282,7 @@ impl Segment {
         if i32::try_from(last_offset.wrapping_sub(self.base_offset)).is_err() {
             return Ok(true);
         }
+
         let (size, created, offset_entries, time_entries) = {
             let state = self.state.lock();
             (state.size, state.created, state.offset_entries(), state.time_entries())
@@ -294,6 +295,7 @@ impl Segment {
         {
             return Ok(true);
         }
+
         if size == 0 {
             return Ok(false);
         }
@@ -349,6 +351,7 @@ impl Segment {
         state.size = recovered.valid_bytes;
         state.first_timestamp = None;
         state.bytes_since_index_entry = 0;
+
         if is_written {
             state.offset_entries_written = recovered.offset_entries.len();
             state.time_entries_written = recovered.time_entries.len();
@@ -366,6 +369,7 @@ impl Segment {
         }
         state.recent.forget();
         drop(state);
+
         // Recovery has read every byte of it.
         self.forget_verified(0);
         self.mark_verified(0, recovered.valid_bytes);
@@ -390,9 +394,11 @@ impl Segment {
         self.copies.clear();
         self.write_indexes()?;
         let Some(found) = self.find(offset, self.size())? else { return Ok(()) };
+
         let (offset_entries, time_entries) = self.cut_indexes(offset)?;
         let path = self.path(LOG);
         removal::shorten(&*self.log_file()?, found.position, reason).map_err(DiskError::new("truncate", &path))?;
+
         let mut state = self.state.lock();
         state.size = found.position;
         if found.position == 0 {
@@ -406,6 +412,7 @@ impl Segment {
         state.recent.forget();
         self.forget_verified(found.position);
         drop(state);
+
         self.offset_index.clear();
         self.time_index.clear();
         self.transaction_index.clear();
@@ -461,7 +468,7 @@ impl Segment {
             let how = if suffix == TRANSACTION_INDEX { Open::Create } else { Open::Write };
             match self.place.disk().open(&path, how) {
                 Ok(file) => file.sync_data().map_err(DiskError::new("sync", &path))?,
-                // Its entries wait since a start on a full disk. An empty one would pass for sound at the next.
+                // A start on a full disk left the entries in memory. The next start would trust an empty file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && how == Open::Write => {}
                 Err(error) => return Err(DiskError::new("open", &path)(error)),
             }

@@ -36,6 +36,7 @@ impl Leader {
         if is_near(local) {
             return None;
         }
+
         let readable = self.followers.iter().filter(|(id, follower)| {
             self.in_sync.committed().contains(id)
                 && (follower.log_start_offset..=follower.log_end_offset).contains(&fetch_offset)

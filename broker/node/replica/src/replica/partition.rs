@@ -113,6 +113,7 @@ impl Partition {
         // Until the log knows the high watermark, readers wait for transactions that have ended.
         log.on_high_watermark(core.published().high_watermark);
         syncing::note_config(host, log.config());
+
         Arc::new_cyclic(|this| Self {
             topic_partition: log.topic_partition().clone(),
             topic_id,
@@ -462,7 +463,7 @@ impl Partition {
         self.end(PartitionCore::on_stopped);
     }
 
-    /// The topic is gone, and whoever still asks is told so: sent to another leader, clients would look for it. The log may now be closed.
+    /// The topic is deleted, and the log may be closed. Requests get that error, so that clients seek no other leader.
     pub fn delete(&self) {
         self.end(PartitionCore::on_deleted);
     }
@@ -543,7 +544,7 @@ impl Partition {
         let mut before = now;
         self.published.send_if_modified(|published| {
             before = std::mem::replace(published, now);
-            // Who subscribes later looks at the value before it waits.
+            // A later subscriber reads the value before it waits.
             before != now && self.published.receiver_count() > 0
         });
         let is_same_term = (before.standing, before.leader_epoch) == (now.standing, now.leader_epoch);

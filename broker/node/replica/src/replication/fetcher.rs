@@ -111,6 +111,7 @@ impl Fetcher {
                 self.followed.due().await;
                 pause = PAUSE_MIN;
             }
+
             let error = match self.connect().await {
                 Ok(connection) => {
                     pause = PAUSE_MIN;
@@ -131,6 +132,7 @@ impl Fetcher {
                     error
                 }
             };
+
             let (id, leader) = (self.node.id, self.leader);
             tracing::info!(
                 target: "kafka.server.ReplicaFetcherThread",
@@ -155,10 +157,12 @@ impl Fetcher {
         let mut limits = quota.changes();
         // The partitions of the last answers.
         let mut again = Vec::new();
+
         loop {
             if connection.stream.is_expiring() {
                 return Ok(());
             }
+
             if connection.window.has_room() {
                 for key in self.followed.take_forgotten() {
                     connection.asked.remove(&key);
@@ -171,6 +175,7 @@ impl Fetcher {
                     return Ok(());
                 }
             }
+
             let may_ask = connection.window.has_room();
             tokio::select! {
                 biased;
@@ -291,6 +296,7 @@ impl Fetcher {
         let settings = Arc::clone(&self.node.settings());
         let wait_ms = settings.replica_fetch_wait_max_ms.max(1);
         let stream = self.brokers.connect(self.leader, settings.replica_socket_receive_buffer_bytes).await?;
+
         let replica = Replica {
             id: self.node.id,
             epoch: self.node.broker_epoch,
@@ -300,10 +306,12 @@ impl Fetcher {
             lane: self.lane,
             idle_wait_ms: 0,
         };
+
         // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.
         let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
         let partition_bytes = settings.replica_fetch_max_bytes;
         let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_ANSWERS;
+
         let mut connection = Connection {
             stream,
             session: Session::new(replica, NO_SESSION, INITIAL_EPOCH)?,
@@ -335,6 +343,7 @@ impl Fetcher {
                 return false;
             }
         };
+
         let write_checkpoints = || self.node.replicas.write_bounds(partition);
         match partition.on_fetch_answer(read_for, answer, self.node.now(), write_checkpoints).await {
             Ok(is_useful) => {

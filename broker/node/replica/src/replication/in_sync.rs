@@ -20,7 +20,7 @@ use crate::replica::partition::Partition;
 /// How long the controller may take, at first and at most. It may stand still, or be slow: the time doubles until it answers.
 const PATIENCE_MIN: Duration = Duration::from_secs(4);
 const PATIENCE_MAX: Duration = Duration::from_secs(30);
-/// Before a change is asked for again.
+/// The pause before a change is requested again.
 const TRY_AGAIN: Duration = Duration::from_millis(50);
 
 type Change = (Arc<Partition>, AlterPartition);

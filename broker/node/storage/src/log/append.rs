@@ -175,10 +175,12 @@ impl Log {
         if self.is_offline {
             return Err(AppendError::Offline);
         }
+
         self.forget_source();
         validate::place(&mut records, &mut validated, self.log_end_offset, leader_epoch);
         let header = validated.header;
         let marker = BatchView::parse(&records).ok().and_then(|batch| end_txn_of(&batch));
+
         if let Checked::Duplicate(batch) = self.check_producer(&header, marker, origin)? {
             return Ok(AppendInfo {
                 first_offset: batch.first_offset(),
@@ -193,6 +195,7 @@ impl Log {
                 segment_rolled: false,
             });
         }
+
         let segment_rolled = self.roll_if_needed(records.len(), header.max_timestamp, header.last_offset(), now)?;
         self.write(&records, now)?;
         self.note_appended([(leader_epoch, header.base_offset)], header.next_offset())?;
@@ -241,6 +244,7 @@ impl Log {
             let (first_offset, log_end_offset) = (first.base_offset, self.log_end_offset);
             return Err(UnexpectedAppendOffset { first_offset, log_end_offset }.into());
         }
+
         let max_timestamp = headers.iter().map(|header| header.max_timestamp).max().unwrap_or(NO_TIMESTAMP);
         let mut segment_rolled = self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
         if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err()
@@ -249,6 +253,7 @@ impl Log {
             self.jump_to(first.base_offset, now)?;
             segment_rolled = true;
         }
+
         self.write(records, now)?;
         self.note_appended(headers.iter().map(|header| (header.leader_epoch, header.base_offset)), last.next_offset())?;
         Ok(AppendInfo {
@@ -302,6 +307,7 @@ impl Log {
         if header.attributes.is_control() {
             return Ok(Checked::New);
         }
+
         match self.producers.check_data(header, origin) {
             Err(ProducerStateError::OutOfOrderSequence(_)) if !self.is_history_complete => {
                 self.complete_history().map_err(|error| match error {
@@ -333,6 +339,7 @@ impl Log {
         if self.is_topic_id_unsynced {
             self.sync_topic_id()?;
         }
+
         let active = Arc::clone(self.active());
         let has_markers = batches(records).flatten().any(|batch| batch.header().attributes.is_control());
         if !has_markers {
@@ -345,6 +352,7 @@ impl Log {
             }
             return Ok(());
         }
+
         let aborted = self.aborted_in(records);
         let had_transaction_index = active.has_transaction_index();
         let before = active.append_aborted_transactions(&aborted).map_err(|error| self.failed_append(error))?;
@@ -358,6 +366,7 @@ impl Log {
             }
             return Err(self.failed_append(error));
         }
+
         for batch in batches(records).flatten() {
             replay::apply(&mut self.producers, batch.header(), end_txn_of(&batch));
         }

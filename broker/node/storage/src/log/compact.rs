@@ -133,7 +133,7 @@ impl Log {
         closed.windows(wanted.len()).position(|found| found.iter().zip(wanted).all(is_same))
     }
 
-    /// The names change. Answers the files that are to be removed later.
+    /// Renames the old and the new files. Returns the files to remove later.
     fn exchange(&self, new: &[Arc<Segment>], old: &[Arc<Segment>], reason: Reason) -> Result<Vec<PathBuf>, DiskError> {
         self.sync_dir()?;
         let mut paths = Vec::new();
@@ -147,7 +147,7 @@ impl Log {
                 if !error.is_full() {
                     return Err(error);
                 }
-                // Nobody needs the old files but those who read them, and they find the new one.
+                // Make room by removing the old files. Only readers need them, and readers find the new segment.
                 ScheduledDeletion::at_once(std::mem::take(&mut paths), reason).execute(self.place.disk())?;
                 new.advance_to(Stage::Live)?;
             }

@@ -1,7 +1,8 @@
 //! What makes a log shorter: DeleteRecords, retention, truncation, topic deletion.
 //!
-//! At every moment of these the files that are left are a log without a hole: old segments go oldest first, new ones newest first, and where several go each
-//! name is on stable storage before the next one changes. Files that readers may still use are renamed first and removed later by the caller.
+//! At every step, the remaining files form a log without a hole. Retention removes the oldest segment first, truncation
+//! the newest, and each removal is on stable storage before the next one begins. Files that readers may still use are
+//! renamed first and removed later by the caller.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -36,15 +37,15 @@ pub struct ScheduledDeletion {
 }
 
 impl ScheduledDeletion {
-    /// Files that wait for nobody.
+    /// A deletion without a delay.
     pub fn at_once(paths: Vec<PathBuf>, reason: Reason) -> ScheduledDeletion {
         ScheduledDeletion { delay_ms: 0, paths, reason }
     }
 
-    /// Remove them now. What is already gone is no error.
+    /// Removes the files now. A missing file is not an error.
     ///
     /// # Errors
-    /// The first refusal of the disk; everything else was tried, too.
+    /// The first error of the disk. The other paths are still tried.
     pub fn execute(&self, disk: &dyn Disk) -> Result<(), DiskError> {
         let mut first_error = None;
         for path in &self.paths {
@@ -77,7 +78,7 @@ impl Log {
         Ok(self.log_start_offset)
     }
 
-    /// The log starts at `offset` if that is later than now: DeleteRecords, or what the leader of this partition says.
+    /// Raises the log start to `offset`, for DeleteRecords or to follow the leader. A lower offset does not lower it.
     ///
     /// # Errors
     /// Those of the disk.
@@ -92,7 +93,7 @@ impl Log {
         self.give_up_below(offset)
     }
 
-    /// Apply retention: what is to go is renamed and no longer read; the caller executes the deletion at its time.
+    /// Applies retention. Expired segments are renamed and leave the log; the caller deletes them after the delay.
     ///
     /// # Errors
     /// Those of the disk.
@@ -102,6 +103,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<ScheduledDeletion>, StorageError> {
         self.check_online()?;
+
         let reason = if self.config.remote_storage_enable { Reason::Decided } else { Reason::Retention };
         let mut count = if self.config.remote_storage_enable {
             // The leader moves the start of a tiered log. Everything below it goes, and nothing else.
@@ -120,6 +122,7 @@ impl Log {
         if count == 0 {
             return Ok(None);
         }
+
         let removed: Vec<Arc<Segment>> = self.segments.iter().take(count).map(Arc::clone).collect();
         self.save_history_up_to(removed.last().map_or(0, |segment| segment.base_offset()));
         let mut first_base = self.segments.get(count).map_or(self.log_end_offset, |segment| segment.base_offset());
@@ -138,6 +141,7 @@ impl Log {
             let synced = self.sync_first_epoch();
             synced.or_else(|error| if error.is_out_of_descriptors() { Ok(()) } else { Err(self.broken(error)) })?;
         }
+
         // Oldest first, each name on stable storage before the next one: what a crash in between leaves has no hole.
         for (index, segment) in removed.iter().enumerate() {
             if index > 0 || self.unsynced.has_names() {
@@ -160,6 +164,7 @@ impl Log {
             }
             self.unsynced.forget_segment(segment);
         }
+
         while let Some(&offset) = self.snapshots.first().filter(|offset| **offset < first_base) {
             self.remove_snapshot(offset).map_err(|error| self.broken_unless_full(error))?;
         }
@@ -228,7 +233,7 @@ impl Log {
     pub fn truncate_to(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<bool, StorageError> {
         self.check_online()?;
         if offset >= self.log_end_offset {
-            // This broker may have led without a record to show for it: the leader's log knows nothing of that epoch.
+            // This broker may have led an epoch without records. The leader's log does not have that epoch.
             if Arc::make_mut(&mut self.leader_epochs).truncate_from_end(self.log_end_offset) {
                 self.publish();
                 self.write_leader_epochs_when_there_is_room()?;
@@ -281,11 +286,13 @@ impl Log {
         let removed: Vec<Arc<Segment>> = self.segments.iter().skip(kept).map(Arc::clone).collect();
         let mut segments: Vec<Arc<Segment>> = self.segments.iter().take(kept).map(Arc::clone).collect();
         let last = segments.pop().expect("at least one is kept");
-        // Newest first: at every moment the rest is a log.
+
+        // Newest first, so that a crash leaves no hole.
         for segment in removed.iter().rev() {
             self.unsynced.forget_segment(segment);
             self.remove_segment(segment, reason)?;
         }
+
         self.unsynced.forget_segment(&last);
         let last = shorten(last)?;
         last.sync(true)?;
@@ -317,6 +324,7 @@ impl Log {
         self.log_start_offset = self.log_start_offset.min(end);
         self.lost_from = self.lost_from.filter(|_| self.log_start_offset < end);
         self.high_watermark = if planted::is(Bug::ForgetHighWatermark) { 0 } else { self.high_watermark.min(end) };
+
         while let Some(&offset) = self.snapshots.last().filter(|offset| **offset > end) {
             self.remove_snapshot(offset)?;
         }
@@ -341,12 +349,14 @@ impl Log {
                 break;
             }
         }
+
         let (from, end) =
             (self.segments.first().map_or(0, |segment| segment.base_offset()).max(taken_at), self.log_end_offset);
         producers.expect_stop(self.config.mirror.stop_offset(), taken_at);
         replay::replay(&self.segments, from, end, |header, marker| replay::apply(&mut producers, header, marker))?;
         // The replay takes every marker for unreplicated.
         producers.on_high_watermark(self.high_watermark.max(self.log_start_offset));
+
         self.is_history_complete = producers.is_empty();
         (self.producers, self.stable_offset) = (producers, 0);
         self.publish();
@@ -394,6 +404,7 @@ impl Log {
         // Without this file the log knows no epoch, also if there is no room for the new one.
         ScheduledDeletion::at_once(vec![self.place.dir().join(LEADER_EPOCH_CHECKPOINT)], Reason::NoRecords)
             .execute(self.place.disk())?;
+
         if let Some(producers) = producers {
             // The snapshot comes first: no crash leaves the new segment without it.
             let path = self.place.path(offset, SNAPSHOT);
@@ -401,10 +412,12 @@ impl Log {
             self.sync_dir()?;
             self.snapshots.insert(offset);
         }
+
         self.segments = Arc::from([Arc::new(Segment::create(&self.place, offset, now)?)]);
         (self.log_start_offset, self.lost_from) = (offset, None);
         self.log_end_offset = offset;
         self.recovery_point = self.recovery_point.min(offset);
+
         Arc::make_mut(&mut self.leader_epochs).clear();
         self.write_leader_epochs_when_there_is_room()?;
         self.sync_first_epoch()?;
@@ -420,7 +433,7 @@ impl Log {
     pub fn delete(&mut self, unique: Uuid, reason: Reason) -> Result<ScheduledDeletion, StorageError> {
         let from = self.place.dir();
         match self.rename_for_deletion(unique, reason) {
-            // A longer name may need room. A removal does not, and makes some; who reads has the files open.
+            // A longer name may need disk space, but a removal does not. Readers keep their open files.
             Err(error) if error.operation == "rename" && error.is_full() => {
                 self.remove_directory(&from, reason).map_err(DiskError::new("remove", &from))?;
                 Ok(ScheduledDeletion::at_once(Vec::new(), reason))

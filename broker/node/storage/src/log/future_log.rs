@@ -150,6 +150,7 @@ impl FutureLog {
         for entry in disk.read_dir(&dir).map_err(DiskError::new("list", &dir))? {
             remove(&place, &dir.join(entry.name))?;
         }
+
         let note = dir.join(UNFINISHED_MOVE);
         disk.replace_unsynced(&note, b"").map_err(DiskError::new("write", &note))?;
         if let Some(topic_id) = topic_id {
@@ -158,6 +159,7 @@ impl FutureLog {
             disk.replace(&path, &bytes).map_err(DiskError::new("write", &path))?;
         }
         disk.sync_dir(log_dir).map_err(DiskError::new("sync", log_dir))?;
+
         let (size_in_bytes, log_end_offset) = (AtomicU64::new(0), AtomicI64::new(0));
         let replica = Arc::new(FutureReplica { place: Arc::clone(&place), size_in_bytes, log_end_offset });
         Ok(FutureLog { place, unique, segments: BTreeMap::new(), truncations: None, replica })
@@ -273,6 +275,7 @@ impl CopiedSegment {
         if self.copy.size() >= limit {
             return Ok(());
         }
+
         let file = self.source.log_file().map_err(|error| MoveError::Source(error.into()))?;
         let mut scan = BatchScan::new(&*file, limit).starting_at(self.copy.size(), COPY_BYTES);
         let (mut batches, mut end_offset) = (Vec::new(), self.copy.base_offset());
@@ -286,6 +289,7 @@ impl CopiedSegment {
             if batches.len() < COPY_BYTES && !is_end {
                 continue;
             }
+
             let copied = batches.len();
             self.copy
                 .append_in_pieces(&batches, PIECE_BYTES, index_interval_bytes)
@@ -294,6 +298,7 @@ impl CopiedSegment {
             batches.clear();
             replica.size_in_bytes.fetch_add(copied as u64, Ordering::Relaxed);
             replica.log_end_offset.store(end_offset, Ordering::Relaxed);
+
             if copied > 0 && !pace(copied) {
                 return Err(MoveError::Stopped);
             }

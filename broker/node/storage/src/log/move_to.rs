@@ -69,19 +69,22 @@ impl Log {
         if !is_listed || future.bytes_behind(&log) > bytes_max {
             return Ok(Moved::Behind);
         }
+
         if !planted::is(Bug::LoseEndOfMove) {
             future.catch_up(&log, now, &mut |_| true)?;
         }
         self.copy_leader_epochs(&future.place).map_err(MoveError::Target)?;
         future.complete()?;
+
         let deleted = self.exchange_directories(future)?;
         let (segments, snapshots) = future.parts();
         self.segments = segments;
         self.snapshots = snapshots.collect();
         self.place = Arc::clone(&future.place);
+
         // Everything was synced there. A sync or a cleaning that is under way is about the old files.
         self.unsynced = UnsyncedFiles::default();
-        // Should it stay, it only matters beside another copy of this log.
+        // If the note cannot be removed, it matters only while another copy of this log exists.
         _ = self.place.disk().remove_file(&self.place.dir().join(UNFINISHED_MOVE));
         self.unsynced.add_name();
         self.recovery_point = self.log_end_offset;
@@ -100,20 +103,22 @@ impl Log {
 
     fn exchange_directories(&mut self, future: &FutureLog) -> Result<ScheduledDeletion, MoveError> {
         let (old, copy) = (self.place.dir(), future.place.dir());
-        // A power cut may have brought back the note of the move that led here: it must not say this of the log.
+        // A power cut may have brought back the note of an earlier move. It would mark this log as an unfinished copy.
         remove(&self.place, &old.join(UNFINISHED_MOVE))
             .and_then(|()| self.sync_dir())
             .map_err(|error| MoveError::Source(self.broken_unless_full(error).into()))?;
+
         let deleted = old.with_file_name(unique_dir_name(&self.topic_partition, future.unique, "delete"));
         let new = copy.with_file_name(self.topic_partition.to_string());
         if let Err(error) = rename(&self.place, &deleted) {
-            // Without room for the new name nothing has happened. Whatever else it is, the next start finds the one name or the other.
+            // A full disk has changed nothing. After another error, the next start finds the old name or the new one.
             self.is_offline = !error.is_full() || self.place.dir() != old;
             return Err(MoveError::Source(error.into()));
         }
+
         if let Err(error) = rename(&future.place, &new) {
             if *future.place.dir() == *new {
-                // Should a power cut undo this, the note in it says that it is not the log.
+                // If a power cut undoes this rename, the note in the directory still marks it as a copy.
                 _ = rename(&future.place, &copy);
             }
             return Err(match rename(&self.place, &old) {
@@ -121,6 +126,7 @@ impl Log {
                 Err(error) => MoveError::Source(self.broken(error).into()),
             });
         }
+
         Ok(ScheduledDeletion {
             delay_ms: self.config.file_delete_delay_ms,
             paths: vec![deleted],

@@ -38,9 +38,11 @@ impl MetaProperties {
             let (key, value) = line.split_once(['=', ':']).ok_or_else(|| format!("malformed line {line:?}"))?;
             values.insert(key.trim().to_owned(), value.trim().replace('\\', ""));
         }
+
         let unguarded = values.get("version").and_then(|version| version.strip_suffix(GUARD)).map(str::to_owned);
         let is_guarded = unguarded.is_some();
         values.extend(unguarded.map(|version| ("version".to_owned(), version)));
+
         let mut number = |key: &str| match values.remove(key) {
             None => Ok(None),
             Some(value) => value.parse().map(Some).map_err(|_| format!("{key} is {value:?}, which is no number")),
@@ -50,6 +52,7 @@ impl MetaProperties {
         if !(0..=1).contains(&version) {
             return Err(format!("unknown version {version}"));
         }
+
         let directory_id = match values.remove("directory.id") {
             None => None,
             Some(text) => {

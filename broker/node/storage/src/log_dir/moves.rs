@@ -70,12 +70,16 @@ pub fn finish_moves(dirs: &[LogDir]) -> Result<(), DiskError> {
     for dir in dirs {
         found.extend(dir.partitions()?.into_iter().map(|partition| (dir, partition)));
     }
+
+    // A copy whose old directory is already renamed for deletion is the log.
     let of_kind = |kind: PartitionDirKind| found.iter().filter(move |(_, partition)| partition.kind == kind);
     for (dir, copy) in of_kind(PartitionDirKind::Future) {
         if of_kind(PartitionDirKind::Deleted).any(|(_, old)| old.unique.is_some() && old.unique == copy.unique) {
             dir.promote(copy)?;
         }
     }
+
+    // Of two directories of one log, the one with the note of an unfinished move is the copy.
     let mut current: Vec<_> = of_kind(PartitionDirKind::Current).collect();
     current.sort_by_key(|(_, partition)| (&partition.topic_partition, partition.topic_id));
     let is_same = |one: &PartitionDir, other: &PartitionDir| {

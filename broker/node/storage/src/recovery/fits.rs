@@ -1,7 +1,7 @@
-//! Whether the small files of a log are of this log, and of this time of it.
+//! Checks that the leader epoch checkpoint and the producer snapshots match the batches of the log.
 //!
-//! One that was put there from another partition, or from an earlier day, reads well and is wrong. What it says of the log is therefore looked up there: a few
-//! headers, found by the index. A file that does not fit is made anew from the log. (Kafka believes them.)
+//! A file from another partition, or an outdated one, parses without an error but is wrong. So it is compared with a
+//! few batch headers, found through the index. A file that does not match is rebuilt from the log. Kafka trusts these files.
 
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ pub(super) fn epochs_fit(
                 return Ok(false);
             }
         }
+
         if start > log_start_offset.max(first_base)
             && let Some(last) = header_at(segments, start - 1)?.filter(tells_an_epoch)
             && last.base_offset < start
@@ -42,11 +43,12 @@ pub(super) fn epochs_fit(
             return Ok(false);
         }
     }
+
     let last = header_at(segments, log_end_offset - 1)?.filter(tells_an_epoch);
     Ok(last.is_none_or(|last| epochs.epoch_for_offset(last.base_offset) == Some(last.leader_epoch)))
 }
 
-/// Messages of magic 0 and 1 do not.
+/// Messages of magic 0 and 1 have no leader epoch.
 fn tells_an_epoch(header: &BatchHeader) -> bool {
     header.leader_epoch != NO_LEADER_EPOCH
 }
@@ -62,6 +64,7 @@ pub(super) fn producers_fit(
 ) -> Result<bool, DiskError> {
     let first_base = segments.first().map_or(offset, |segment| segment.base_offset());
     let last_offset_of = |entry: &ProducerStateEntry| entry.batches().last().map(|batch| batch.last_offset);
+
     if offset > first_base
         && let Some(last) = header_at(segments, offset - 1)?
         && last.base_offset < offset
@@ -75,11 +78,12 @@ pub(super) fn producers_fit(
             return Ok(false);
         }
     }
+
     for (producer_id, entry) in producers.iter().take(PRODUCERS_LOOKED_UP) {
         let Some(last_offset) = last_offset_of(entry).filter(|last| (first_base..offset).contains(last)) else {
             continue;
         };
-        // Where compaction has removed it nothing can be told: the producer has written since, or is forgotten.
+        // A batch that compaction has removed proves nothing: the producer has written since, or has expired.
         let named = header_at(segments, last_offset)?.filter(|named| named.base_offset <= last_offset);
         if named.is_some_and(|named| named.producer_id != *producer_id || named.last_offset() != last_offset) {
             return Ok(false);

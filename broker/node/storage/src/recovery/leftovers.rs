@@ -21,12 +21,13 @@ use crate::segment::{
 };
 
 impl Loader<'_> {
-    /// Deletions go on, half-made files go, a compaction that got as far as `.swap` is finished. Answers the directory's listing.
+    /// Finishes deletions, removes incomplete files, and completes a compaction that reached `.swap`. Returns the listing.
     pub(super) fn finish_interrupted_work(&mut self) -> Result<Vec<DirEntry>, StorageError> {
         let mut listing = self.list()?;
         if self.finish_set_aside(&listing)? {
             listing = self.list()?;
         }
+
         let is_leftover = |name: &str| [DELETED, CLEANED, TEMPORARY].iter().any(|suffix| name.ends_with(suffix));
         let cleaned = listing.iter().filter(|entry| entry.name.ends_with(CLEANED));
         let first_cleaned = cleaned.filter_map(|entry| base_offset_of(&entry.name)).min();
@@ -45,6 +46,7 @@ impl Loader<'_> {
             }
             swaps = finished;
         }
+
         let swaps: Vec<String> = swaps.into_iter().map(|entry| entry.name.clone()).collect();
         for name in &leftovers {
             self.remove_for(name, Reason::Decided)?;
@@ -52,6 +54,7 @@ impl Loader<'_> {
         if !swaps.is_empty() {
             self.finish_swaps(&swaps, &listing)?;
         }
+
         if !leftovers.is_empty() || !swaps.is_empty() {
             listing = self.list()?;
         }
@@ -84,15 +87,17 @@ impl Loader<'_> {
                 Ok((file, len))
             };
             let (file, len) = open().map_err(DiskError::new("open", &path))?;
+
             let mut end = base;
             let mut scan = HeaderScan::new(&*file, 0, len);
             while let Some((_, header)) = scan.next().map_err(|error| error.at(&path))? {
                 end = header.next_offset();
             }
             let (first, last) = replaced.unwrap_or((base, end));
-            // The old segment of that name goes in any case, also where nothing is left of it.
+            // The old segment with this base offset is removed even if the new one is empty.
             replaced = Some((first.min(base), last.max(end).max(base + 1)));
         }
+
         if let Some((first, end)) = replaced {
             for entry in listing.iter().filter(|entry| !swaps.contains(&entry.name)) {
                 let is_segment_file =
@@ -102,6 +107,7 @@ impl Loader<'_> {
                 }
             }
         }
+
         // Old segments that a power cut brings back must not stand beside the new one.
         self.sync_dir()?;
         let mut swaps: Vec<&String> = swaps.iter().collect();

@@ -27,6 +27,7 @@ impl Loader<'_> {
             if files.log_bytes == 0 || end_max - base_offset <= RELATIVE_MAX {
                 continue;
             }
+
             let segment = Segment::existing(self.place, base_offset, files, self.open.now);
             let is_gap_expected = next_base.is_some() || self.open.may_have_holes();
             match true_base_offset(

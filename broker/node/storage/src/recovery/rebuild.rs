@@ -1,6 +1,6 @@
 //! Reading a segment whole: every checksum and offset is verified, and its indexes are made anew from what is good.
 //!
-//! Where a batch is bad the reading ends; whether the segment is then cut or the log refused is the caller's to say. Source: `LogSegment.recover`.
+//! Reading ends at the first bad batch. The caller decides whether to cut the segment or refuse the log. Source: `LogSegment.recover`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -109,7 +109,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// What stands in the file is written over before it is cut: on a full disk that needs no room.
+    /// Overwrites the file before it shortens it, which needs no new space on a full disk.
     pub(super) fn write_whole(&self, path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
         let write = || {
             let file = self.place.disk().open(path, Open::Create)?;
@@ -128,6 +128,7 @@ impl Loader<'_> {
         let file = segment.log_file()?;
         let path = segment.path(LOG);
         let limit = file.len().map_err(DiskError::new("inspect", &path))?;
+
         let mut scan = BatchScan::new(&*file, limit);
         let mut builder = IndexBuilder::new(segment.base_offset(), self.open.config.index_interval_bytes);
         let mut next_offset = segment.base_offset();
@@ -149,6 +150,7 @@ impl Loader<'_> {
                 Err(ScanError::Disk(error)) => return Err(DiskError::new("read", &path)(error)),
             }
         };
+
         self.report.scanned_bytes += builder.recovered.valid_bytes;
         self.report.recovered_segments += 1;
         Ok(Scanned { file_bytes: limit, next_offset, bad, recovered: builder.finish() })

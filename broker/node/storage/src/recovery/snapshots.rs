@@ -52,6 +52,7 @@ impl Loader<'_> {
             producers.expect_stop(stop_offset, offset);
             (producers, offset)
         };
+
         while let Some(&newest) = snapshots.range(..=offset).next_back() {
             let path = self.place.path(newest, SNAPSHOT);
             let bytes = self.place.disk().read(&path).map_err(DiskError::new("read", &path))?;

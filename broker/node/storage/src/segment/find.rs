@@ -26,6 +26,7 @@ impl Segment {
             }
             (offset_index::lookup_pending(&state.pending_offsets, relative), state.offset_entries_written)
         };
+
         let start = match pending {
             Some(position) => u64::from(position),
             None if entries_written == 0 => 0,
@@ -34,6 +35,7 @@ impl Segment {
                 u64::from(offset_index::lookup(&entries, relative))
             }
         };
+
         let file = self.log_file()?;
         if start > 0 && start < limit {
             let mut scan = HeaderScan::new(&*file, start, limit);

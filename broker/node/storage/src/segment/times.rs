@@ -34,6 +34,7 @@ impl Segment {
                 None => (state.time_entries_written, state.size),
             }
         };
+
         let (mut times, mut entries, mut walk_from) = (NO_TIMES, 0, 0);
         if entries_written > 0 {
             let (first, bytes) = self.time_index_around(&|_| true)?;
@@ -46,6 +47,8 @@ impl Segment {
             }
         }
         self.walk_for_largest(walk_from, size, &mut times.largest)?;
+
+        // Another thread may have read the times while the lock was free.
         let mut state = self.state.lock();
         if let Some(known) = state.times {
             return Ok(known);

@@ -52,6 +52,7 @@ impl Partition {
             if !is_told || log.is_offline() || !known.replicas.contains(&id) || !self.has_failed_alone() {
                 return false;
             }
+
             *core = PartitionCore::new(id, settings(&image), log.position(), self.high_watermark());
             self.publish(&core);
             drop(core);
@@ -59,6 +60,7 @@ impl Partition {
             _ = self.lead_or_follow(log, known, &image);
             true
         };
+
         let is_revived = self.with_log(revive).await;
         if is_revived {
             self.host.following.wake();

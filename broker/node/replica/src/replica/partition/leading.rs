@@ -30,6 +30,7 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
+
         if self.must_stay_out(fetch) || self.must_wait_for_head(fetch) {
             return Err(Refusal::OffsetNotAvailable.into());
         }
@@ -41,6 +42,7 @@ impl Partition {
         if let Some(position) = self.diverges_at_stop(&log, fetch) {
             return Ok(position);
         }
+
         let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
         let epoch_end =
             self.seek(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
@@ -73,7 +75,7 @@ impl Partition {
     pub async fn low_watermark_from(&self, offset: Offset) -> Result<Offset, PartitionError> {
         loop {
             let mut heard = pin!(self.follower_heard.notified());
-            // Before the look: what is heard from here on counts.
+            // Register before the check, so that no later fetch is missed.
             heard.as_mut().enable();
             let low_watermark = self.host.with_context(|context| self.core.lock().low_watermark(context))?;
             if low_watermark >= offset {
@@ -119,7 +121,7 @@ impl Partition {
         self.decide(&mut log, PartitionCore::on_tick);
     }
 
-    /// The controller has answered a change of the in-sync replicas, or nobody has.
+    /// Reports the outcome of a change of the in-sync replicas, which may be unknown.
     pub async fn on_alter_partition(&self, change: &AlterPartition, outcome: &AlterPartitionOutcome) {
         let mut log = self.lock().await;
         self.decide(&mut log, |core, context| core.on_alter_partition(change, outcome, context));

@@ -10,7 +10,7 @@ use crate::store_access::TierError;
 /// Why a partition does not do what was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum PartitionError {
-    /// What it is at the moment forbids it.
+    /// The partition's present state does not allow the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The log refused.

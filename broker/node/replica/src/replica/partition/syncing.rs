@@ -128,9 +128,10 @@ impl Commit for Partition {
         if self.is_offline() {
             return self.fail();
         }
+
         let synced = loop {
             match self.with_log_blocking(|log| log.sync_handle()).sync() {
-                // No sync has failed: a descriptor was wanted, and there will be one.
+                // The sync has not failed: it lacks a file descriptor, so it tries again.
                 Err(error) if error.operation == "open" && error.is_full() && !self.is_retired() => {
                     let name = &self.topic_partition;
                     tracing::warn!(target: "kafka.log.LogManager", "the sync of {name} has to wait: {error}");
@@ -139,6 +140,7 @@ impl Commit for Partition {
                 synced => break synced,
             }
         };
+
         self.with_log_blocking(|log| match synced {
             Ok(synced) => log.on_synced(&synced, now),
             Err(error) => {

@@ -171,11 +171,13 @@ impl Partition {
         if !(self.leader_epoch().is_some() || is_behind) || remote.lacks(self.place(), &tier) {
             return Ok(());
         }
+
         let (segments, high_watermark) =
             (log.segments(), if is_behind { log.log_end_offset() } else { self.high_watermark() });
         // The next leader of a mirror compares the last batch with the source's, so that stays on the disk.
         let keeps_last = !is_behind && log.config().mirror == MirrorPhase::Copying;
         let high_watermark = if keeps_last { high_watermark.min(log.log_end_offset() - 1) } else { high_watermark };
+
         let has_bug = planted::is(Bug::RetainBeforeCommit) && self.reader.closed_from(tier.end()).0 > 1;
         let mut tiered_end = tier.end();
         if !is_behind && self.host.newest_image().features.checks_replicas() {
@@ -183,6 +185,7 @@ impl Partition {
             let shown_end = self.tier_state.ask_for_objects(wanted_end.filter(|end| *end > log.log_start_offset()));
             tiered_end = tiered_end.min(shown_end.max(log.log_start_offset()));
         }
+
         log.apply_local_retention(now, high_watermark, if has_bug { high_watermark } else { tiered_end })?;
         if log.segments() > segments {
             self.request_commit();
