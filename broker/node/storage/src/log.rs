@@ -15,6 +15,7 @@
 mod append;
 mod compact;
 mod cut;
+mod epochs;
 mod future_log;
 mod history;
 mod lost_head;
@@ -32,7 +33,7 @@ use milena_protocol::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Tim
 use milena_protocol::{BrokenInvariant, invariant};
 use uuid::Uuid;
 
-use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::checkpoint::PARTITION_METADATA;
 use crate::descriptors::BoundedDisk;
 use crate::disk::Open;
 use crate::error::{DiskError, StorageError};
@@ -351,19 +352,6 @@ impl Log {
         Ok(())
     }
 
-    fn write_leader_epochs(&mut self) -> Result<(), DiskError> {
-        if self.broken_invariant.is_some() {
-            return Ok(());
-        }
-        let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let bytes = checkpoint::encode_epochs(&self.leader_epochs);
-        self.leader_epochs_unwritten = true;
-        self.place.disk().replace_unsynced(&path, &bytes).map_err(DiskError::new("write", &path))?;
-        self.leader_epochs_unwritten = false;
-        self.unsynced.add_path(path);
-        Ok(())
-    }
-
     fn note_small_files_unsynced(&mut self) {
         let dir = self.place.dir();
         if self.topic_id.is_some() {
@@ -481,38 +469,6 @@ impl Log {
         self.stable_offset = first_unstable.unwrap_or(self.log_end_offset).min(high_watermark);
         if first_unstable != before {
             self.publish();
-        }
-    }
-
-    /// This broker leads from now on: `leader_epoch` begins at the log end.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    pub fn start_leader_epoch(&mut self, leader_epoch: LeaderEpoch) -> Result<(), StorageError> {
-        self.check_online()?;
-        if Arc::make_mut(&mut self.leader_epochs).assign(leader_epoch, self.log_end_offset) {
-            self.publish();
-            self.write_leader_epochs_when_there_is_room()?;
-        }
-        Ok(())
-    }
-
-    /// On a full disk, a later append or the stop writes the epochs. Every batch carries its epoch, so none is lost.
-    fn write_leader_epochs_when_there_is_room(&mut self) -> Result<(), DiskError> {
-        match self.write_leader_epochs() {
-            Err(error) if !error.is_full() => Err(self.broken(error)),
-            _ => Ok(()),
-        }
-    }
-
-    /// Syncs the leader epoch checkpoint. Recovery rebuilds a torn checkpoint from the batches, which an empty log does not have.
-    /// Ignores a full disk, because retention must still free space.
-    fn keep_last_epoch(&mut self) -> Result<(), DiskError> {
-        let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let written = self.place.disk().replace(&path, &checkpoint::encode_epochs(&self.leader_epochs));
-        match written.map_err(DiskError::new("write", &path)) {
-            Err(error) if !error.is_full() => Err(self.broken(error)),
-            _ => Ok(()),
         }
     }
 

@@ -9,9 +9,7 @@ use std::sync::Arc;
 use milena_protocol::types::Offset;
 
 use super::Log;
-use crate::checkpoint::LEADER_EPOCH_CHECKPOINT;
-use crate::error::{DiskError, StorageError};
-use crate::removal::{self, Reason};
+use crate::error::StorageError;
 
 impl Log {
     /// Forgets the epochs below `offset`, and gives up the lost batches there. An offset above the log start counts as that start.
@@ -27,19 +25,6 @@ impl Log {
         if epochs_changed {
             self.write_leader_epochs_when_there_is_room()?;
         }
-        Ok(())
-    }
-
-    /// Makes the shortened epochs durable, so that no start takes segments that were removed on purpose for lost.
-    pub(super) fn sync_first_epoch(&mut self) -> Result<(), DiskError> {
-        let (disk, path) = (self.place.disk(), self.place.dir().join(LEADER_EPOCH_CHECKPOINT));
-        if !self.leader_epochs_unwritten {
-            return self.unsynced.sync_path(disk, &path);
-        }
-        // The disk is full. Without the file, a start reads the epochs from the batches.
-        removal::remove_file(disk, &path, Reason::NoRecords).map_err(DiskError::new("remove", &path))?;
-        self.unsynced.forget_path(&path);
-        self.unsynced.add_name();
         Ok(())
     }
 }
