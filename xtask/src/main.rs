@@ -18,6 +18,7 @@ mod release;
 mod setup;
 mod shell;
 mod side_by_side;
+mod site;
 mod tally;
 mod test;
 mod times;
@@ -54,6 +55,8 @@ enum Task {
     },
     /// Format, lints, the documentation of the code, and house rules.
     Check,
+    /// Builds the manual as a site in `target/site`, and checks its links; installs mdBook first.
+    Site,
     /// The gate, which every commit must pass. Installs what it needs first, and lists what could not run.
     Test {
         /// Only `cargo test`, which needs Rust and a C compiler.
@@ -256,6 +259,7 @@ fn main() -> ExitCode {
         Task::Bench { options } => bench::run(&options),
         Task::Charts { files } => bench::charts(&files),
         Task::Check => test::check(),
+        Task::Site => site::build().map(|()| true),
         Task::Test { fast: true, .. } => test::test_fast(),
         Task::Test { all: true, .. } => parts::run_all(),
         Task::Test { .. } => Ok(parts::run_gate()),

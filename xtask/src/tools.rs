@@ -9,6 +9,7 @@ mod containers;
 mod emulators;
 mod kdc;
 mod kubernetes;
+mod mdbook;
 mod prometheus;
 mod release;
 mod schema_clients;

@@ -44,7 +44,7 @@ pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     Ok(())
 }
 
-/// Checks the code that the gate does not compile, and compares our definitions with Kafka's jars.
+/// Checks the code that the gate does not compile, builds the site, and compares our definitions with Kafka's jars.
 #[expect(clippy::unnecessary_wraps, reason = "all steps have one type")]
 pub(super) fn sources(gate: &mut Gate, _: &mut Setup) -> Outcome {
     release::check_workflows(gate);
@@ -54,6 +54,7 @@ pub(super) fn sources(gate: &mut Gate, _: &mut Setup) -> Outcome {
 
     let others = [
         job("every difference from Kafka's definitions has a reason", xtask(&["kafka-diff"])),
+        job("the site of the manual", xtask(&["site"])),
         job("lints of the tests with Testcontainers", lints),
         job("lints of broker/testing/fuzz", fuzz),
     ];

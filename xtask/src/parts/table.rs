@@ -10,8 +10,8 @@ use crate::{
     test,
     tools::Tool::{
         Actionlint, Applications, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3,
-        KafkaTests, Kcat, Kerberos, Kubernetes, Librdkafka, Oidc, OldKafkas, Prometheus, Release as Compilers, Root,
-        SchemaClients, Seaweedfs, Shm, Telegraf, Time,
+        KafkaTests, Kcat, Kerberos, Kubernetes, Librdkafka, Mdbook, Oidc, OldKafkas, Prometheus, Release as Compilers,
+        Root, SchemaClients, Seaweedfs, Shm, Telegraf, Time,
     },
 };
 
@@ -177,11 +177,14 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "sources",
         when: When::Changed,
-        tools: &[Librdkafka, Kafka, Kafka3, Actionlint],
+        tools: &[Librdkafka, Kafka, Kafka3, Actionlint, Mdbook],
         input: Source,
         covers: "broker controller protocol compat-tests xtask .github",
         minutes: 15,
-        steps: &[Call("the documentation, other builds, the workflows and Kafka's definitions", steps::sources)],
+        steps: &[Call(
+            "the documentation, the site, other builds, the workflows and Kafka's definitions",
+            steps::sources,
+        )],
     },
     Part {
         name: "search",

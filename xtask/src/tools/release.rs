@@ -114,7 +114,7 @@ impl Tools {
     }
 }
 
-fn install_from_conda_forge(dir: &Path, packages: &str) -> Outcome {
+pub(super) fn install_from_conda_forge(dir: &Path, packages: &str) -> Outcome {
     install_once(dir, packages, || download(conda_forge(dir)?.args(packages.split(' '))))
 }
 

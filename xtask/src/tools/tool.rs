@@ -58,6 +58,8 @@ pub(crate) enum Tool {
     /// The linters of Python, Java, JavaScript and Go.
     Linters,
     Actionlint,
+    /// Builds the site of the manual.
+    Mdbook,
     /// Docker, a clean Debian and Testcontainers.
     Containers,
     /// The compilers of a release, and qemu.
@@ -89,7 +91,7 @@ impl Tool {
             Self::Containers,
             Self::Release,
         ];
-        let of_conda_forge = [Self::Kubernetes, Self::Seaweedfs, Self::Actionlint];
+        let of_conda_forge = [Self::Kubernetes, Self::Seaweedfs, Self::Actionlint, Self::Mdbook];
         let is_left_out =
             |tool: &Self| rare.contains(tool) || of_conda_forge.contains(tool) && !is_installed("micromamba");
         Self::value_variants().iter().copied().filter(|tool| !is_left_out(tool)).collect()
@@ -153,6 +155,7 @@ impl Tool {
             | Self::Prometheus
             | Self::CargoDeny
             | Self::Actionlint
+            | Self::Mdbook
             | Self::Release => Vec::new(),
         }
     }
@@ -226,6 +229,7 @@ impl Tools {
             Tool::CargoDeny => self.install_cargo_deny(),
             Tool::Linters => self.install_linters(),
             Tool::Actionlint => self.install_actionlint(),
+            Tool::Mdbook => self.install_mdbook(),
             Tool::Containers => self.install_for_containers(),
             Tool::Release => self.install_for_release(),
         }
