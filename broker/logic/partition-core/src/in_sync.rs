@@ -31,6 +31,11 @@ impl InSync {
         &self.committed
     }
 
+    /// The change that is under way.
+    pub(crate) fn pending(&self) -> Option<&AlterPartition> {
+        self.pending.as_ref().map(|(change, _)| change)
+    }
+
     pub(crate) fn is_changing(&self) -> bool {
         self.pending.is_some()
     }

@@ -119,6 +119,15 @@ impl Leader {
         self.in_sync.committed().len() >= (settings.min_in_sync_replicas.max(1) as usize).min(replicas)
     }
 
+    pub(crate) fn has_follower(&self, id: i32) -> bool {
+        self.followers.contains_key(&id)
+    }
+
+    /// Whether every follower in the maximal in-sync set has everything below `offset`.
+    pub(crate) fn in_sync_followers_reach(&self, offset: Offset) -> bool {
+        self.followers.iter().all(|(id, follower)| follower.log_end_offset >= offset || !self.in_sync.may_contain(*id))
+    }
+
     /// The end of what every replica that counts has; `own_end_offset` is what this replica counts as its own.
     pub(crate) fn committed_end_offset(
         &self,

@@ -1,5 +1,7 @@
 //! The state of one partition, and every transition of it.
 
+mod invariants;
+
 use milena_metadata::PartitionRegistration;
 use milena_protocol::types::ProducerEpoch;
 use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, Timestamp, invariant};
@@ -125,7 +127,7 @@ impl PartitionCore {
         );
         invariant!(flushed <= end, "the recovery point {flushed} is above the log end {end}");
         invariant!(cleaned <= end, "the compacted end {cleaned} is above the log end {end}");
-        Ok(())
+        self.check_role()
     }
 
     /// The newest leader epoch of the log, if this broker is to lead in an older one: the log comes from another cluster, or the

@@ -18,6 +18,7 @@ mod cut;
 mod epochs;
 mod future_log;
 mod history;
+mod invariants;
 mod lost_head;
 mod mend;
 mod mirror;
@@ -269,6 +270,9 @@ impl Log {
         invariant!(start <= end, "the log start {start} is above the log end {end}");
         invariant!(self.active().base_offset() <= end, "the active segment begins above the log end {end}");
         invariant!(self.recovery_point <= end, "the recovery point is above the log end {end}");
+        if let Some(lost) = self.lost_from {
+            invariant!(lost < start, "the lost records begin at {lost}, not below the log start {start}");
+        }
         if let Some(open) = first_unstable {
             invariant!(open >= stable, "a transaction is open at {open}, below the last stable offset {stable}");
             invariant!(open <= end, "a transaction is open at {open}, above the log end {end}");
@@ -318,6 +322,9 @@ impl Log {
 
     /// Begins the next segment; the log ends at its base offset from now on.
     fn begin_segment(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), DiskError> {
+        // If this fails, the log is offline and `publish` shows readers nothing new.
+        _ = self.uphold(self.check_roll(base_offset));
+
         let next = Arc::new(Segment::create(&self.place, base_offset, now)?);
         let closed = Arc::clone(self.active());
         self.unsynced.add_segment(&closed);

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::Offset;
+use milena_protocol::{BrokenInvariant, invariant};
 
 use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::disk::DirEntry;
@@ -253,6 +254,7 @@ impl Loader<'_> {
         if open.first_dirty_offset.is_none() && open.config.cleanup_policy.compact {
             self.report.has_unlisted_holes |= unless_damaged(has_hole(&segments))? == Some(true);
         }
+        check_recovered(&leader_epochs, &snapshots, log_end_offset)?;
 
         if planted::is(Bug::ForgetProducerState) {
             producers = ProducerState::default();
@@ -466,6 +468,19 @@ struct Tail<'a> {
     producers: &'a mut ProducerState,
     leader_epochs: &'a mut LeaderEpochs,
     leader_epochs_changed: &'a mut bool,
+}
+
+/// Nothing that describes a recovered log may lie above its `end`.
+fn check_recovered(epochs: &LeaderEpochs, snapshots: &BTreeSet<Offset>, end: Offset) -> Result<(), BrokenInvariant> {
+    invariant!(
+        epochs.entries().last().is_none_or(|last| last.start_offset <= end),
+        "recovery keeps a leader epoch that begins above the log end {end}"
+    );
+    invariant!(
+        snapshots.last().is_none_or(|newest| *newest <= end),
+        "recovery keeps a producer snapshot above the log end {end}"
+    );
+    Ok(())
 }
 
 /// Epochs as the batches tell them.

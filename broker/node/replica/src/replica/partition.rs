@@ -506,8 +506,9 @@ impl Partition {
     fn decide(&self, log: &mut Log, event: impl FnOnce(&mut PartitionCore, &Context<'_>) -> Effects) {
         let decided = self.host.with_context(|context| {
             let mut core = self.core.lock();
+            let before = core.high_watermark();
             let effects = event(&mut core, context);
-            core.check_order().inspect_err(|_| core.on_broken(self.high_watermark()))?;
+            core.check_event(before).inspect_err(|_| core.on_broken(self.high_watermark()))?;
             if let Some(high_watermark) = effects.high_watermark {
                 log.on_high_watermark(high_watermark);
             }

@@ -15,6 +15,7 @@ use milena_protocol::types::{Offset, ProducerId};
 
 use super::Log;
 use super::cut::ScheduledDeletion;
+use super::invariants::check_swap;
 use crate::compaction::{Cleanable, CleanedSegment, LastRecord};
 use crate::error::{DiskError, StorageError};
 use crate::removal::Reason;
@@ -84,6 +85,8 @@ impl Log {
             _ = cleaned.segment.remove_cleaned();
             return Ok(Replacement::Outdated);
         };
+        self.uphold(check_swap(cleaned))?;
+
         self.save_history_up_to(cleaned.replaced.last().map_or(0, |segment| segment.base_offset()));
         self.reader.publish(|view| view.keys_end = view.keys_end.max(cleaned.keys_end));
         self.swap_in(std::slice::from_ref(&cleaned.segment), first, &cleaned.replaced, Reason::Compaction)

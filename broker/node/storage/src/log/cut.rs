@@ -126,6 +126,7 @@ impl Log {
         let removed: Vec<Arc<Segment>> = self.segments.iter().take(count).map(Arc::clone).collect();
         self.save_history_up_to(removed.last().map_or(0, |segment| segment.base_offset()));
         let mut first_base = self.segments.get(count).map_or(self.log_end_offset, |segment| segment.base_offset());
+        self.uphold(self.check_retention(first_base, high_watermark))?;
         // Without the removed segments, recovery cannot make this snapshot again.
         let synced = self.unsynced.sync_path(self.place.disk(), &self.place.path(first_base, SNAPSHOT));
         synced.map_err(|error| if error.is_out_of_descriptors() { error } else { self.broken(error) })?;
@@ -331,6 +332,7 @@ impl Log {
         if Arc::make_mut(&mut self.leader_epochs).truncate_from_end(end) {
             self.write_leader_epochs()?;
         }
+        self.uphold(self.check_truncated())?;
         self.reload_producers(now)
     }
 

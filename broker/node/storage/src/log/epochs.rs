@@ -20,11 +20,11 @@ impl Log {
             self.publish();
             self.write_leader_epochs_when_there_is_room()?;
         }
-        Ok(())
+        self.uphold(self.check_epoch_begun(leader_epoch))
     }
 
     pub(super) fn write_leader_epochs(&mut self) -> Result<(), DiskError> {
-        if self.broken_invariant.is_some() {
+        if self.broken_invariant.is_some() || self.uphold(self.check_epochs_ascend()).is_err() {
             return Ok(());
         }
         let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);

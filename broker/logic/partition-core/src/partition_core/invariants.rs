@@ -1,0 +1,69 @@
+//! What must hold for a partition's role, its ISR changes and its high watermark. No metadata and no fetch can break it.
+
+use milena_protocol::{BrokenInvariant, Offset, invariant};
+
+use super::{PartitionCore, Role};
+use crate::leader::Leader;
+
+impl PartitionCore {
+    /// The high watermark. Take it before an event, for [`PartitionCore::check_event`].
+    pub fn high_watermark(&self) -> Offset {
+        self.high_watermark
+    }
+
+    /// [`PartitionCore::check_order`], and the rules for moving the high watermark. `before` is its value before exactly one event.
+    ///
+    /// # Errors
+    /// The caller must call [`PartitionCore::on_broken`] before it publishes.
+    pub fn check_event(&self, before: Offset) -> Result<(), BrokenInvariant> {
+        self.check_order()?;
+        let (after, end) = (self.high_watermark, self.log.log_end_offset);
+        invariant!(after >= before.min(end), "the high watermark falls from {before} to {after} in a log up to {end}");
+
+        // A rising log start takes the high watermark with it, whatever the other replicas have.
+        if after <= before || after == self.log.log_start_offset {
+            return Ok(());
+        }
+        match &self.role {
+            Role::Led(leader) => {
+                invariant!(
+                    leader.has_enough_in_sync(&self.settings),
+                    "the high watermark rises to {after} with too few in-sync replicas"
+                );
+                invariant!(
+                    leader.in_sync_followers_reach(after),
+                    "the high watermark rises to {after}, above the log end of an in-sync follower"
+                );
+            }
+            Role::Followed(follower) => {
+                let leaders = follower.leader_high_watermark;
+                invariant!(after <= leaders, "the high watermark rises to {after}, above the leader's {leaders}");
+            }
+            Role::Failed | Role::Stopped | Role::Deleted => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_role(&self) -> Result<(), BrokenInvariant> {
+        let local = self.local;
+        match &self.role {
+            Role::Led(leader) => self.check_isr_change(leader)?,
+            Role::Followed(follower) => {
+                invariant!(follower.leader < 0 || follower.leader != local, "broker {local} follows itself");
+            }
+            Role::Failed | Role::Stopped | Role::Deleted => {}
+        }
+        Ok(())
+    }
+
+    fn check_isr_change(&self, leader: &Leader) -> Result<(), BrokenInvariant> {
+        let Some(change) = leader.in_sync.pending() else { return Ok(()) };
+        let (committed, leader_epoch) = (leader.in_sync.committed(), self.leader_epoch);
+        invariant!(change.leader_epoch == leader_epoch, "{change:?} is pending in leader epoch {leader_epoch}");
+        invariant!(change.contains(self.local) || !committed.contains(&self.local), "{change:?} removes the leader");
+        for id in change.new_isr.iter().map(|member| member.broker_id) {
+            invariant!(committed.contains(&id) || leader.has_follower(id), "{change:?} adds {id}, which is no replica");
+        }
+        Ok(())
+    }
+}

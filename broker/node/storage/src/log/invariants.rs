@@ -1,0 +1,84 @@
+//! What must hold where a log's range or its leader epochs change. Only a bug can break it, whatever the batches say.
+
+use milena_protocol::types::{LeaderEpoch, Offset};
+use milena_protocol::{BrokenInvariant, invariant};
+
+use super::Log;
+use crate::compaction::CleanedSegment;
+use crate::error::StorageError;
+
+impl Log {
+    /// Takes the log offline if a check has failed.
+    pub(super) fn uphold(&mut self, checked: Result<(), BrokenInvariant>) -> Result<(), StorageError> {
+        let Err(broken) = checked else { return Ok(()) };
+        self.is_offline = true;
+        Err(self.broken_invariant.get_or_insert(broken).clone().into())
+    }
+
+    /// Before a segment begins at `base_offset`.
+    pub(super) fn check_roll(&self, base_offset: Offset) -> Result<(), BrokenInvariant> {
+        let end = self.log_end_offset;
+        invariant!(base_offset >= end, "a new segment begins at {base_offset}, below the log end {end}");
+        Ok(())
+    }
+
+    /// Before retention removes the segments below `first_base`.
+    pub(super) fn check_retention(&self, first_base: Offset, high_watermark: Offset) -> Result<(), BrokenInvariant> {
+        let start = self.log_start_offset;
+        invariant!(
+            first_base <= high_watermark,
+            "retention removes up to {first_base}, above the high watermark {high_watermark}"
+        );
+        invariant!(
+            first_base <= start || !self.config.remote_storage_enable,
+            "retention removes up to {first_base}, above the local start {start} of a tiered log"
+        );
+        Ok(())
+    }
+
+    /// After a truncation, before the producer state is rebuilt.
+    pub(super) fn check_truncated(&self) -> Result<(), BrokenInvariant> {
+        let end = self.log_end_offset;
+        invariant!(
+            self.leader_epochs.entries().last().is_none_or(|last| last.start_offset < end),
+            "a truncation to {end} keeps a leader epoch that begins there or later"
+        );
+        invariant!(
+            self.snapshots.last().is_none_or(|newest| *newest <= end),
+            "a truncation to {end} keeps a later producer snapshot"
+        );
+        Ok(())
+    }
+
+    /// After this broker has begun to lead in `leader_epoch`. The log may know a newer epoch, and ignores negative numbers.
+    pub(super) fn check_epoch_begun(&self, leader_epoch: LeaderEpoch) -> Result<(), BrokenInvariant> {
+        let latest = self.leader_epochs.latest().unwrap_or(-1);
+        invariant!(
+            latest >= leader_epoch || self.log_end_offset < 0,
+            "the leader of epoch {leader_epoch} has a log whose last epoch is {latest}"
+        );
+        Ok(())
+    }
+
+    /// Before the leader epochs are written.
+    pub(super) fn check_epochs_ascend(&self) -> Result<(), BrokenInvariant> {
+        let entries = self.leader_epochs.entries();
+        for (earlier, later) in entries.iter().zip(entries.iter().skip(1)) {
+            invariant!(
+                earlier.leader_epoch < later.leader_epoch && earlier.start_offset < later.start_offset,
+                "the leader epochs are out of order: {later:?} follows {earlier:?}"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Before a cleaned segment replaces its sources.
+pub(super) fn check_swap(cleaned: &CleanedSegment) -> Result<(), BrokenInvariant> {
+    let base_offset = cleaned.segment.base_offset();
+    invariant!(
+        cleaned.replaced.first().is_some_and(|first| first.base_offset() == base_offset),
+        "the cleaned segment at {base_offset} does not begin where its first source does"
+    );
+    Ok(())
+}
