@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -19,6 +20,8 @@ use crate::submit::{Answer, Request, SubmitError, Submitted, answer};
 
 /// A batch takes no further request once its records have so many bytes (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 const BATCH_BYTES: usize = 8 << 20;
+/// Nor does it take one after deciding for this long. Fencing a broker reads all partitions.
+const BATCH_TIME: Duration = Duration::from_millis(250);
 /// No single decision may have more; the log could not hold it.
 const DECISION_BYTES_MAX: usize = 32 << 20;
 
@@ -39,33 +42,57 @@ pub(crate) struct Deciding {
 }
 
 impl Deciding {
-    /// Decides one after the other as long as they fit into one entry. Returns the others, too.
-    pub(crate) fn run(mut self, mut requests: VecDeque<Request>) -> (Batch, VecDeque<Request>) {
-        let mut batch = Batch::new(&self.applied, self.term);
-        while batch.records.len() < BATCH_BYTES
-            && let Some(request) = requests.pop_front()
-        {
-            let mut log_reports = self.log_reports.lock();
-            log_reports.note(&batch.image, &request.operation);
-            let context = Context {
-                image: &batch.image,
-                now: self.clock.now(),
-                next_offset: batch.image.offset + 1,
-                node_id: self.node_id,
-                controllers: &self.controllers,
-                static_config: &self.static_config,
-                seed: self.random.next_u64(),
-                log_reports: &log_reports,
-                kraft_version: self.kraft_version,
-                kraft_refusal: self.kraft_refusal.as_deref(),
-                controller_versions: &self.controller_versions,
-            };
-            let is_heartbeat = matches!(request.operation, Operation::BrokerHeartbeat { .. });
-            let decision = self.mutation_quotas.lock().decide(&context, request.operation);
-            batch.add(decision, request.answer, is_heartbeat);
+    /// Decides one request after the other, until the entry is full or has taken its time. Returns the others, too.
+    ///
+    /// Heartbeats that change nothing are decided even then, so that living brokers keep their leases while hundreds are fenced.
+    pub(crate) fn run(mut self, requests: VecDeque<Request>) -> (Batch, VecDeque<Request>) {
+        let (mut batch, mut left) = (Batch::new(&self.applied, self.term), VecDeque::new());
+        let (end, mut is_closed) = (self.clock.monotonic() + BATCH_TIME, false);
+        for request in requests {
+            if is_closed && !may_overtake(&request.operation, &left, &batch.image) {
+                left.push_back(request);
+            } else {
+                self.decide(&mut batch, request);
+                is_closed = batch.records.len() >= BATCH_BYTES || self.clock.monotonic() >= end;
+            }
         }
-        (batch, requests)
+        (batch, left)
     }
+
+    fn decide(&mut self, batch: &mut Batch, request: Request) {
+        let mut log_reports = self.log_reports.lock();
+        log_reports.note(&batch.image, &request.operation);
+        let context = Context {
+            image: &batch.image,
+            now: self.clock.now(),
+            next_offset: batch.image.offset + 1,
+            node_id: self.node_id,
+            controllers: &self.controllers,
+            static_config: &self.static_config,
+            seed: self.random.next_u64(),
+            log_reports: &log_reports,
+            kraft_version: self.kraft_version,
+            kraft_refusal: self.kraft_refusal.as_deref(),
+            controller_versions: &self.controller_versions,
+        };
+
+        let is_heartbeat = matches!(request.operation, Operation::BrokerHeartbeat { .. });
+        let decision = self.mutation_quotas.lock().decide(&context, request.operation);
+        batch.add(decision, request.answer, is_heartbeat);
+    }
+}
+
+/// A heartbeat never overtakes the fencing of its broker: its answer would renew a lease that must end.
+fn may_overtake(operation: &Operation, waiting: &VecDeque<Request>, image: &MetadataImage) -> bool {
+    let Operation::BrokerHeartbeat { request, .. } = operation else { return false };
+    is_small(operation, image) && !awaits_fencing(waiting, request.broker_id.0, request.broker_epoch)
+}
+
+/// Whether the fencing of this registration is among the requests.
+pub(crate) fn awaits_fencing(waiting: &VecDeque<Request>, id: i32, epoch: i64) -> bool {
+    waiting.iter().any(|request| {
+        matches!(request.operation, Operation::FenceBroker { broker_id, broker_epoch } if (broker_id, broker_epoch) == (id, epoch))
+    })
 }
 
 /// Whether an operation concerns a few records however many partitions there are.
@@ -125,5 +152,79 @@ impl Batch {
     /// The entry, and who waits for it.
     pub(crate) fn into_parts(self) -> (Bytes, Vec<(Response, Answer)>) {
         (self.records.into(), self.answers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
+    use milena_metadata::{Record, record::RegisterBrokerRecord};
+    use rand::SeedableRng as _;
+    use tokio::{sync::oneshot, time::Instant};
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Each decision takes the time of a whole batch.
+    #[derive(Debug, Default)]
+    struct SlowClock(AtomicU32);
+
+    impl Clock for SlowClock {
+        fn now(&self) -> i64 {
+            0
+        }
+
+        fn monotonic(&self) -> Duration {
+            BATCH_TIME * self.0.fetch_add(1, Ordering::Relaxed)
+        }
+    }
+
+    fn registration(broker_id: i32) -> Record {
+        Record::RegisterBroker(RegisterBrokerRecord {
+            broker_id,
+            is_migrating_zk_broker: false,
+            incarnation_id: Uuid::nil(),
+            broker_epoch: 0,
+            end_points: Vec::new(),
+            features: Vec::new(),
+            rack: None,
+            fenced: false,
+            in_controlled_shutdown: false,
+            log_dirs: Vec::new(),
+            cordoned_log_dirs: None,
+        })
+    }
+
+    #[test]
+    fn a_slow_batch_ends_early_and_answers_the_heartbeats_of_brokers_that_stay() {
+        let fence = |broker_id| Operation::FenceBroker { broker_id, broker_epoch: 0 };
+        let heartbeat = |id| {
+            let request = BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(0);
+            Operation::BrokerHeartbeat { version: 1, request }
+        };
+        let request =
+            |operation| Request { operation, deadline: Instant::now(), answer: oneshot::channel().0, forwarded: true };
+        let deciding = Deciding {
+            applied: Arc::new(MetadataImage::from_records(&[1, 2, 3].map(registration), 3, 1)),
+            term: 1,
+            clock: Arc::new(SlowClock::default()),
+            node_id: 1,
+            controllers: Vec::new(),
+            static_config: Arc::default(),
+            mutation_quotas: Arc::default(),
+            log_reports: Arc::default(),
+            random: SmallRng::seed_from_u64(0),
+            kraft_version: 0,
+            kraft_refusal: None,
+            controller_versions: Vec::new(),
+        };
+
+        let (batch, left) = deciding.run([fence(1), fence(2), heartbeat(2), heartbeat(3)].map(request).into());
+        assert_eq!([1, 2, 3].map(|id| batch.image.brokers.is_unfenced(id)), [false, true, true]);
+        assert!(matches!(batch.answers[..], [(Response::FenceBroker, _), (Response::BrokerHeartbeat(_), _)]));
+        assert!(awaits_fencing(&left, 2, 0) && left.len() == 2);
+        assert!(matches!(&left[1].operation, Operation::BrokerHeartbeat { request, .. } if request.broker_id.0 == 2));
     }
 }

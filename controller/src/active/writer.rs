@@ -36,7 +36,7 @@ use uuid::Uuid;
 use crate::{
     active::{
         balance::Balance,
-        batch::{Deciding, is_small},
+        batch::{Deciding, awaits_fencing, is_small},
         forward::Forwarder,
         sessions::Sessions,
         spread::Spread,
@@ -281,6 +281,9 @@ impl Writer {
         let is_lone = |id| id == self.node_id && self.peers.incarnation_id.is_some() && !self.node.has_company();
         let is_active = |id, epoch| is_registered(id, epoch) && image.brokers.is_unfenced(id) && !is_lone(id);
         for (broker_id, broker_epoch) in sessions.ended(now, is_active) {
+            if awaits_fencing(&self.waiting, broker_id, broker_epoch) {
+                continue;
+            }
             tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session is over");
             self.ask_itself(Operation::FenceBroker { broker_id, broker_epoch });
         }

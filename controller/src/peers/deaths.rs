@@ -8,9 +8,9 @@
 //! A node with the controller role is looked for on its controllers' listener. Of a broker without it, clients' listeners are known, which may be out of
 //! reach for controllers. Such a broker keeps a connection to each of them (`peers::reversed`): while one is open, it lives.
 
-use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::ready, io, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use milena_metadata::image::BrokerRegistration;
 use milena_net::PeerStream;
 use parking_lot::Mutex;
@@ -93,13 +93,7 @@ impl Deaths {
                     // The registration of now: a process that starts meanwhile registers under another epoch.
                     if let Some(broker) = living(node_id).filter(|_| self.peers.trusts_refused_connections) {
                         let peers = Arc::clone(&self.peers);
-                        self.looking.spawn(async move {
-                            let is_dead = match &peers.addresses_of(node_id)[..] {
-                                [] => is_broker_dead(&peers, &broker).await,
-                                addresses => is_controller_dead(addresses).await,
-                            };
-                            is_dead.then_some((node_id, broker.epoch))
-                        });
+                        self.looking.spawn(async move { is_dead(&peers, &broker).await.then_some((node_id, broker.epoch)) });
                     }
                 }
                 Some(looked) = self.looking.join_next() => {
@@ -109,6 +103,19 @@ impl Deaths {
                 }
             }
         }
+    }
+}
+
+/// Whether the processes of all these brokers have ended. Cancel-safe.
+pub(crate) async fn are_dead(peers: &Peers, brokers: &[Arc<BrokerRegistration>]) -> bool {
+    let looks: FuturesUnordered<_> = brokers.iter().map(|broker| is_dead(peers, broker)).collect();
+    peers.trusts_refused_connections && looks.all(ready).await
+}
+
+async fn is_dead(peers: &Peers, broker: &BrokerRegistration) -> bool {
+    match &peers.addresses_of(broker.id)[..] {
+        [] => is_broker_dead(peers, broker).await,
+        addresses => is_controller_dead(addresses).await,
     }
 }
 

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{node::NodeId, raft::RaftNode, timers::HEARTBEAT_INTERVAL};
+use crate::{node::NodeId, peers::deaths::are_dead, raft::RaftNode, timers::HEARTBEAT_INTERVAL};
 
 /// Minimum time between two resignations for want of callers.
 const RESIGN_AGAIN: Duration = Duration::from_mins(1);
@@ -76,13 +76,20 @@ impl RaftNode {
                 sleep(HEARTBEAT_INTERVAL * 5).await;
             }
 
-            let has_brokers = self.published.image().brokers.alive().any(|broker| broker.id != self.member.id);
-            if has_brokers && self.watch().led_term() == term && self.hand_over().await {
+            if self.may_have_callers(session / 8).await && self.watch().led_term() == term && self.hand_over().await {
                 tracing::warn!("No node has reached this controller's port for {:.0?}: another one leads", session / 2);
-                // The brokers may be the ones that are down. Then the lead must not go round and round.
+                // The brokers' machines may be down, which looks the same. Then the lead must not go round and round.
                 sleep(RESIGN_AGAIN).await;
             }
         }
+    }
+
+    /// Whether an unfenced broker on another node may still run. It does unless `patience` suffices to find all of them dead.
+    async fn may_have_callers(&self, patience: Duration) -> bool {
+        let image = self.published.image();
+        let brokers: Vec<_> = image.brokers.alive().filter(|broker| broker.id != self.member.id).cloned().collect();
+        let answers = self.living_others().iter().any(|node| image.brokers.is_unfenced(node.id));
+        !brokers.is_empty() && (answers || timeout(patience, are_dead(&self.peers, &brokers)).await != Ok(true))
     }
 
     /// The other members that answer this node, their leader.

@@ -13,7 +13,7 @@ use super::best_log::{Candidates, all_can_report};
 pub(super) enum BrokerEvent {
     /// It leaves its ISRs: fenced, stopping or unregistered.
     Leaves(i32),
-    /// It comes back and may lead what has no leader.
+    /// It comes back and may lead those of its partitions that have no leader.
     Returns(i32),
     /// It had stopped without saying so: what it had not synced may be gone.
     StoppedUncleanly(i32),
@@ -24,7 +24,7 @@ impl BrokerEvent {
     fn concerns(self, partition: &PartitionRegistration) -> bool {
         match self {
             BrokerEvent::Leaves(id) => partition.isr.contains(&id),
-            BrokerEvent::Returns(_) => !partition.has_leader(),
+            BrokerEvent::Returns(id) => !partition.has_leader() && partition.replicas.contains(&id),
             BrokerEvent::StoppedUncleanly(id) => partition.isr.contains(&id) || partition.elr.contains(&id),
         }
     }
