@@ -8,6 +8,7 @@
 //! acknowledged since. If no replica is eligible either, the [`Fallback`] names the leader, and that election counts as unclean.
 //! For that election, [`PartitionRegistration::last_known_elr`] remembers more replicas than in Kafka.
 
+use milena_protocol::{BrokenInvariant, invariant, kafka_uuid};
 use uuid::Uuid;
 
 use crate::UNASSIGNED_DIRECTORY;
@@ -113,6 +114,8 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Returns the record that makes the change, or `None` if nothing changes.
+    ///
+    /// A change that breaks an invariant is logged as an ERROR, and is not made.
     pub fn build(mut self) -> Option<PartitionChangeRecord> {
         if let Some((replicas, isr)) = self.target.completed(&self.target_isr) {
             self.target = Reassignment { replicas, adding: Vec::new(), removing: Vec::new() };
@@ -170,7 +173,47 @@ impl<'a> PartitionChange<'a> {
             let last_known = self.last_known(&partition.merge(&record), unclean);
             record.last_known_elr = (last_known != partition.last_known_elr).then_some(last_known);
         }
-        (record != unchanged).then_some(record)
+        if record == unchanged {
+            return None;
+        }
+
+        if let Err(broken) = self.check(&partition.merge(&record)) {
+            let (index, topic_id) = (self.partition_id, kafka_uuid::encode(self.topic_id));
+            tracing::error!("Partition {index} of the topic with id {topic_id} is left unchanged: {broken}");
+            return None;
+        }
+        Some(record)
+    }
+
+    /// Checks the state `after` this change. The state before may come from Kafka, so nothing is assumed about it.
+    fn check(&self, after: &PartitionRegistration) -> Result<(), BrokenInvariant> {
+        let (before, wanted_isr) = (self.partition, &self.target_isr);
+        let PartitionRegistration { leader, replicas, isr, elr, .. } = after;
+        for id in elr {
+            invariant!(!isr.contains(id), "replica {id} is both in sync and eligible");
+            invariant!(replicas.contains(id), "broker {id} is eligible, but is no replica");
+            invariant!(
+                self.unclean_shutdown_replica != Some(*id),
+                "replica {id} is eligible, but may have lost records"
+            );
+        }
+        if !after.has_leader() || *leader == before.leader {
+            return Ok(());
+        }
+
+        invariant!(replicas.contains(leader), "the new leader {leader} is no replica");
+        invariant!(isr.contains(leader), "the new leader {leader} is not in the ISR {isr:?}");
+        invariant!(
+            wanted_isr.is_empty() || wanted_isr.contains(leader) || self.election == Election::Unclean,
+            "a clean election prefers {leader} to the in-sync replicas {wanted_isr:?}"
+        );
+        let has_all_committed =
+            wanted_isr.contains(leader) || before.isr.contains(leader) || before.elr.contains(leader);
+        invariant!(
+            has_all_committed || (isr.len() == 1 && elr.is_empty()),
+            "the unclean election of {leader} leaves the ISR {isr:?} and the ELR {elr:?}"
+        );
+        Ok(())
     }
 
     /// Whether replicas that leave an ISR of this size stay eligible: the high watermark does not move.
@@ -215,11 +258,14 @@ impl<'a> PartitionChange<'a> {
         }
 
         // No in-sync or eligible replica can lead, so any other leader may lack records.
-        if let Some(leader) = self.fallback.best.filter(|_| self.empties_isr() && target_elr.is_empty()) {
+        // The fallback was chosen before this change, which may complete a reassignment.
+        let [best, unclean] =
+            [self.fallback.best, self.fallback.unclean].map(|it| it.filter(|id| replicas.contains(id)));
+        if let Some(leader) = best.filter(|_| self.empties_isr() && target_elr.is_empty()) {
             return Elected { leader, unclean: true };
         }
         if self.election == Election::Unclean
-            && let Some(leader) = self.fallback.unclean.or_else(|| replicas.iter().copied().find(|id| acceptable(*id)))
+            && let Some(leader) = unclean.or_else(|| replicas.iter().copied().find(|id| acceptable(*id)))
         {
             return Elected { leader, unclean: true };
         }

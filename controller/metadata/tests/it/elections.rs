@@ -5,7 +5,7 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use milena_metadata::decide::{LogReports, Response};
 use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::Loss;
-use milena_metadata::partition_change::PartitionChange;
+use milena_metadata::partition_change::{Election, PartitionChange};
 use milena_metadata::record::{LEADER_RECOVERED, NO_LEADER};
 use milena_metadata::{Operation, PartitionRegistration};
 use uuid::Uuid;
@@ -21,6 +21,17 @@ fn the_best_log_does_not_lead_while_an_absent_replica_is_in_sync_or_eligible() {
         change.fallback.best = Some(2);
         assert_eq!(change.build().map(|record| record.leader), expected, "{partition:?}");
     }
+}
+
+#[test]
+fn a_replica_that_the_same_change_removes_is_not_elected() {
+    let outage = Outage::with_replicas(&[1, 2], &[]);
+    let partition =
+        PartitionRegistration { leader: NO_LEADER, isr: vec![1], removing_replicas: vec![2], ..outage.partition() };
+    let mut change = PartitionChange::new(&partition, Uuid::nil(), 0, &|id| id == 2, 1, &outage.0.image.features);
+    (change.election, change.fallback.unclean) = (Election::Unclean, Some(2));
+    let after = partition.merge(&change.build().unwrap());
+    assert_eq!((after.replicas, after.leader), (vec![1], NO_LEADER));
 }
 
 #[test]
