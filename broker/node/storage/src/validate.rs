@@ -310,6 +310,12 @@ pub fn check_replicated(records: &[u8]) -> Result<(Vec<BatchHeader>, usize), Val
             }
             Err(error) => return Err(ValidationError::CorruptBatch(error)),
         };
+
+        // Such a batch would lower the log end.
+        if header.last_offset_delta < 0 || header.last_offset() < header.base_offset {
+            let (offset, last_offset) = (header.last_offset(), header.base_offset);
+            return Err(ValidationError::OffsetsOutOfOrder { offset, last_offset });
+        }
         if let Some(last) = headers.last().map(BatchHeader::last_offset)
             && header.base_offset <= last
         {

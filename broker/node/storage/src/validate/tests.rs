@@ -270,6 +270,13 @@ fn followers_take_batches_as_they_are_but_whole_unharmed_and_in_order() {
     let error = check_replicated(&overlapping).unwrap_err();
     assert!(matches!(error, ValidationError::OffsetsOutOfOrder { offset: 11, last_offset: 11 }), "{error}");
 
+    let mut backwards = at(10);
+    backwards[23..27].copy_from_slice(&(-5_i32).to_be_bytes());
+    let crc = batches(&backwards).next().unwrap().unwrap().computed_crc();
+    backwards[17..21].copy_from_slice(&crc.to_be_bytes());
+    let error = check_replicated(&backwards).unwrap_err();
+    assert!(matches!(error, ValidationError::OffsetsOutOfOrder { offset: 5, last_offset: 10 }), "{error}");
+
     let mut harmed = at(10);
     let last = harmed.len() - 1;
     harmed[last] ^= 1;
