@@ -34,6 +34,8 @@ impl<In: Transport> Connector<In> for Tls {
         let mut socket = TransportAdapter::new(plain.boxed(), Arc::clone(&details.current_time));
         socket.set_timeout(details.timeout);
         connection.complete_io(&mut socket).map_err(explained)?;
+        // Each write is sent at once, and is no larger than the output buffer.
+        connection.set_buffer_limit(None);
 
         let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
         Ok(Some(Either::B(Encrypted { stream: StreamOwned::new(connection, socket), buffers })))
@@ -51,8 +53,14 @@ impl Transport for Encrypted {
     }
 
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
-        self.stream.sock.set_timeout(timeout);
-        Ok(self.stream.write_all(&self.buffers.output()[..amount]).map_err(explained)?)
+        let (connection, socket) = (&mut self.stream.conn, self.stream.sock.get_mut());
+        connection.writer().write_all(&self.buffers.output()[..amount])?;
+        // The adapter would send each TLS record of 16 KiB by itself.
+        while connection.wants_write() {
+            let encrypted = connection.write_tls(&mut socket.buffers().output())?;
+            socket.transmit_output(encrypted, timeout)?;
+        }
+        Ok(())
     }
 
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
