@@ -31,7 +31,10 @@ const OPTIONS: &[Opt] = &[
     flag(&["list"], "List the mirrors."),
     flag(&["describe"], "Show states, ends, lag and troubles."),
     flag(&["pause"], "Hold the copy, and its log start."),
-    flag(&["resume"], "Go on after a pause, a failure or an interrupted --stop. The log start follows the source again."),
+    flag(
+        &["resume"],
+        "Go on after a pause, a failure or an interrupted --stop. The log start follows the source again.",
+    ),
     flag(&["stop"], "Cut over: wait for the last records, then make the topics writable."),
     flag(&["recover"], "Set failed or diverged topics aside, and copy them again."),
     flag(&["verify"], "Compare both clusters. The exit code is 1 unless they are equal."),
@@ -41,9 +44,16 @@ const OPTIONS: &[Opt] = &[
         "file",
         "Properties file with the source's bootstrap.servers, a client's security keys, and mirror.* keys.",
     ),
-    value(&["topics"], "regex", "The topics. --start and --recover need it; the others take all by default. May be repeated."),
+    value(
+        &["topics"],
+        "regex",
+        "The topics. --start and --recover need it; the others take all by default. May be repeated.",
+    ),
     value(&["exclude"], "regex", "start: topics to leave out. May be repeated."),
-    flag(&["force"], "stop: do not wait for the source, and abort open transactions. recover: give up the tier of a diverged topic."),
+    flag(
+        &["force"],
+        "stop: do not wait for the source, and abort open transactions. recover: give up the tier of a diverged topic.",
+    ),
     flag(&["json"], "describe: print everything as JSON."),
     flag(&["yes"], "recover: do not ask."),
 ];

@@ -26,11 +26,15 @@ const OPTIONS: &[Opt] = &[
     value(&["consumer-config"], "file", "Deprecated: use --command-config."),
 ];
 
-const RENAMED: [(&str, &str); 3] =
-    [("consumer-property", "command-property"), ("consumer-config", "command-config"), ("property", "formatter-property")];
+const RENAMED: [(&str, &str); 3] = [
+    ("consumer-property", "command-property"),
+    ("consumer-config", "command-config"),
+    ("property", "formatter-property"),
+];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let purpose = "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.";
+    let purpose =
+        "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.";
     let mut options = Options::parse(purpose, &[OPTIONS, printer::OPTIONS].concat(), arguments)?;
     if !options.has("topic") {
         return Err(options.usage("--topic is a required argument"));

@@ -10,7 +10,10 @@ use milena_client::{Client, Error, GroupKind, groups::GROUP_TYPES};
 use regex::Regex;
 
 use crate::{
-    group_tools::{self, deletion, known, reset::{OPTIONS as PLACE_OPTIONS, TO_CURRENT}},
+    group_tools::{
+        self, deletion, known,
+        reset::{OPTIONS as PLACE_OPTIONS, TO_CURRENT},
+    },
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, NEW_CONSUMER, Opt, Options, flag, optional, value},
     shell::{End, Shell},
 };
@@ -74,7 +77,10 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
             Ok(())
         }
         "reset-offsets" => reset::run(&mut client, &options, shell).await,
-        _ => deletion::delete_offsets(&mut client, KIND, options.required("group")?, &options.values("topic"), shell).await,
+        _ => {
+            deletion::delete_offsets(&mut client, KIND, options.required("group")?, &options.values("topic"), shell)
+                .await
+        }
     }
 }
 

@@ -11,9 +11,10 @@ use std::{
     path::{self, Path},
 };
 
-use crate::{segment::unreadable, 
+use crate::{
     java,
     options::{Opt, Options, flag, optional, value},
+    segment::unreadable,
     shell::{End, Shell},
 };
 use decoder::Decoder;
@@ -121,7 +122,6 @@ impl Finding {
 fn read(path: &Path) -> Result<Vec<u8>, End> {
     fs::read(path).map_err(|error| unreadable(path, &error))
 }
-
 
 /// As Java prints an `OptionalLong`.
 fn optional_long(number: Option<i64>) -> String {

@@ -38,7 +38,8 @@ const OPTIONS: &[Opt] = &[
 ];
 
 /// The options in the order in which older releases took their values. Only the last one may be missing.
-const POSITIONS: [&str; 6] = ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size", "command-config"];
+const POSITIONS: [&str; 6] =
+    ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size", "command-config"];
 const RECORD_BYTES_MAX: usize = 1 << 30;
 const POLL_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -59,7 +60,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let ends = Box::pin(prepare(&mut client, topic, shell)).await?;
     properties.set_pairs(["linger.ms=0", "fetch.max.wait.ms=0", "auto.offset.reset=latest"]);
     properties.set("acks", acks);
-    let mut consumer = Consumer::new(shell.client(&options)?, Subscription::Partitions(topic.to_owned(), ends), &properties)?;
+    let mut consumer =
+        Consumer::new(shell.client(&options)?, Subscription::Partitions(topic.to_owned(), ends), &properties)?;
     let mut producer = Producer::new(client, topic, &properties).await?;
 
     let mut latencies = Latencies::default();
@@ -128,10 +130,13 @@ impl Shape {
             headers: size("num-headers")?,
         };
 
-        let header_bytes = size_of::<(String, Option<Vec<u8>>)>() + shape.header_key_bytes + shape.header_value_bytes.unwrap_or(0);
+        let header_bytes =
+            size_of::<(String, Option<Vec<u8>>)>() + shape.header_key_bytes + shape.header_value_bytes.unwrap_or(0);
         let bytes = header_bytes.saturating_mul(shape.headers).saturating_add(shape.value_bytes + shape.key_bytes);
         if bytes > RECORD_BYTES_MAX {
-            return Err(End::failed(format!("A record may take at most {RECORD_BYTES_MAX} bytes, but these sizes need {bytes}.")));
+            return Err(End::failed(format!(
+                "A record may take at most {RECORD_BYTES_MAX} bytes, but these sizes need {bytes}."
+            )));
         }
         Ok(shape)
     }
@@ -150,12 +155,16 @@ async fn prepare(client: &mut Client, topic: &str, shell: &mut Shell) -> Result<
         shell.say(format_args!(
             "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1"
         ));
-        let new = CreatableTopic::default().with_name(topic_name(topic)).with_num_partitions(1).with_replication_factor(1);
-        topic_changes::create(client, &new).await.inspect_err(|_| shell.say(format_args!("Creation of topic {topic} failed")))?;
+        let new =
+            CreatableTopic::default().with_name(topic_name(topic)).with_num_partitions(1).with_replication_factor(1);
+        topic_changes::create(client, &new)
+            .await
+            .inspect_err(|_| shell.say(format_args!("Creation of topic {topic} failed")))?;
     }
 
     // A broker may learn of a new topic a moment later, so this retries.
-    let found = client.operation("metadata", async |client| client.topics(Some(&[topic]), false).await?.remove(topic).transpose());
+    let found = client
+        .operation("metadata", async |client| client.topics(Some(&[topic]), false).await?.remove(topic).transpose());
     found.await?;
     let partitions = reset::partitions(client, &[topic]).await?;
     let ends = reset::list_offsets(client, &partitions, timestamp::LATEST).await?;
@@ -163,7 +172,12 @@ async fn prepare(client: &mut Client, topic: &str, shell: &mut Shell) -> Result<
 }
 
 /// Sends a record of one letter, and checks that exactly this record arrives.
-async fn round_trip(producer: &mut Producer, consumer: &mut Consumer, shape: &Shape, letter: u8) -> Result<Duration, End> {
+async fn round_trip(
+    producer: &mut Producer,
+    consumer: &mut Consumer,
+    shape: &Shape,
+    letter: u8,
+) -> Result<Duration, End> {
     let (sender, mut receiver) = mpsc::channel(1);
     sender.try_send(shape.record(letter)).expect("the channel is empty");
     let sent = shape.record(letter);
@@ -177,7 +191,9 @@ async fn round_trip(producer: &mut Producer, consumer: &mut Consumer, shape: &Sh
             differences.push(difference(&sent, read));
             ControlFlow::Continue(())
         });
-        let late = |_| End::failed(format!("poll() timed out before finding a result (timeout:[{}ms])", POLL_TIMEOUT.as_millis()));
+        let late = |_| {
+            End::failed(format!("poll() timed out before finding a result (timeout:[{}ms])", POLL_TIMEOUT.as_millis()))
+        };
         let time_left = POLL_TIMEOUT.checked_sub(start.elapsed()).unwrap_or_default();
         timeout(time_left, polling).await.map_err(late)??;
     }

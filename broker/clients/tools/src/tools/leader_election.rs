@@ -1,6 +1,10 @@
 //! `kafka-leader-election.sh` (`org.apache.kafka.tools.LeaderElectionCommand`).
 
-use milena_client::{Error, TopicPartition, error::code::ELECTION_NOT_NEEDED, reassignments::{Elections, elect_leaders}};
+use milena_client::{
+    Error, TopicPartition,
+    error::code::ELECTION_NOT_NEEDED,
+    reassignments::{Elections, elect_leaders},
+};
 
 use crate::{
     json_file::JsonFile,

@@ -60,7 +60,8 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
         }
         _ => {}
     }
-    let answer = client.operation("describeMetadataQuorum", async |client| milena_client::quorum::describe(client).await).await;
+    let answer =
+        client.operation("describeMetadataQuorum", async |client| milena_client::quorum::describe(client).await).await;
     let answer = answer.map_err(End::of_class)?;
     let Some(quorum) = answer.topics.first().and_then(|topic| topic.partitions.first()) else {
         return refuse("the answer describes no quorum");

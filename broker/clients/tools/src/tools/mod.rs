@@ -1,5 +1,37 @@
 //! All tools. To add one, write `tools/<name>.rs` with `async fn run(&[String], &mut Shell) -> Result<(), End>` and add a
-//! line to the table below.
+//! `mod` line and a line of the table. The macro does not declare the modules, because rustfmt would not find them.
+
+mod acls;
+mod broker_api_versions;
+mod client_metrics;
+mod cluster;
+mod cluster_mirrors;
+mod configs;
+mod console_consumer;
+mod console_producer;
+mod console_share_consumer;
+mod consumer_groups;
+mod consumer_perf_test;
+mod delegation_tokens;
+mod delete_records;
+mod dump_log;
+mod e2e_latency;
+mod features;
+mod get_offsets;
+mod groups;
+mod leader_election;
+mod log_dirs;
+mod metadata_quorum;
+mod producer_perf_test;
+mod reassign_partitions;
+mod replica_verification;
+mod schemas;
+mod share_groups;
+mod streams_application_reset;
+mod streams_groups;
+mod topics;
+mod transactions;
+mod verify;
 
 use crate::shell::{End, Shell};
 
@@ -7,8 +39,6 @@ use crate::shell::{End, Shell};
 /// what it does.
 macro_rules! tools {
     ($($name:literal => $module:ident, $class:ident, $purpose:literal;)*) => {
-        $(mod $module;)*
-
         /// Names and purposes of all tools.
         pub const TOOLS: &[(&str, &str)] = &[$(($name, $purpose)),*];
 

@@ -34,7 +34,11 @@ const OPTIONS: &[Opt] = &[
     value(&["payload-file"], "file", "Send lines of this file, chosen at random."),
     value(&["payload-delimiter"], "regex", "What separates the payloads in the file; a line break by default."),
     flag(&["payload-monotonic"], "Send the numbers from 0 on."),
-    value(&["key-distribution"], "none|range|random", "No keys (the default), the numbers of the key range in turn, or at random."),
+    value(
+        &["key-distribution"],
+        "none|range|random",
+        "No keys (the default), the numbers of the key range in turn, or at random.",
+    ),
     value(&["record-key-range"], "number", "Keys are the numbers from 0 to this one, exclusive."),
     value(&["random-seed"], "number", "The seed of random keys and payloads; 0 by default."),
     value(&["transactional-id"], "id", "Send in transactions with this id."),

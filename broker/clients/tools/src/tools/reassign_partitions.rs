@@ -12,7 +12,12 @@ use std::{
     time::Duration,
 };
 
-use milena_client::{Client, Error, TopicPartition, brokers, error::code, reassignments::{self, Ongoing}, throttles::transfers};
+use milena_client::{
+    Client, Error, TopicPartition, brokers,
+    error::code,
+    reassignments::{self, Ongoing},
+    throttles::transfers,
+};
 use rand::seq::SliceRandom;
 
 use crate::{
@@ -115,7 +120,8 @@ async fn generate(client: &mut Client, options: &Options, shell: &mut Shell) -> 
     }
     let json = JsonFile::read(options.required("topics-to-move-json-file")?)?;
     let current = current_plan(client, &plan::topics_to_move(&json)?).await?;
-    let (nodes, uses_racks) = (brokers::alive(client).await.map_err(End::of_class)?, !options.has("disable-rack-aware"));
+    let (nodes, uses_racks) =
+        (brokers::alive(client).await.map_err(End::of_class)?, !options.has("disable-rack-aware"));
     let with_rack = |id: &i32| Some((*id, nodes.get(id)?.rack.as_deref().filter(|_| uses_racks)));
     let mut brokers: Vec<_> = ids.iter().filter_map(with_rack).collect();
     if brokers.windows(2).any(|pair| pair[0].1.is_some() != pair[1].1.is_some()) {
@@ -174,7 +180,10 @@ async fn execute(client: &mut Client, options: &Options, shell: &mut Shell) -> R
 
 async fn verify(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let plan = read_plan(options)?;
-    let (ongoing, current) = (reassignments::ongoing(client).await.map_err(End::of_class)?, reassignments::assignment(client, &plan.topics()).await.map_err(End::of_class)?);
+    let (ongoing, current) = (
+        reassignments::ongoing(client).await.map_err(End::of_class)?,
+        reassignments::assignment(client, &plan.topics()).await.map_err(End::of_class)?,
+    );
     shell.say("Status of partition reassignment:");
     for (partition, wanted) in &plan.assignment {
         let (is, wanted) = (joined(current.get(partition).into_iter().flatten(), ","), joined(wanted, ","));
@@ -190,7 +199,11 @@ async fn verify(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
     shell.say(joined(plan.dirs.iter().map(|(replica, dir)| locations.status(replica, dir)), "\n"));
     show_progress(client, &ongoing, shell).await;
     let is_done = ongoing.is_empty() && plan.dirs.keys().all(|replica| locations.is_at_rest(replica));
-    if is_done && !options.has("preserve-throttles") { throttles::clear(client, &plan, shell).await.map_err(End::of_class) } else { Ok(()) }
+    if is_done && !options.has("preserve-throttles") {
+        throttles::clear(client, &plan, shell).await.map_err(End::of_class)
+    } else {
+        Ok(())
+    }
 }
 
 async fn cancel(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
@@ -201,7 +214,9 @@ async fn cancel(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         shell.say("None of the specified partition reassignments are active.");
     } else {
         let errors =
-            reassignments::alter(client, reassignments::changes(ongoing.keys().map(|partition| (partition, None)))).await.map_err(End::of_class)?;
+            reassignments::alter(client, reassignments::changes(ongoing.keys().map(|partition| (partition, None))))
+                .await
+                .map_err(End::of_class)?;
         if !errors.is_empty() {
             let (s, errors) = (plural(errors.len()), lines(&errors));
             return Err(End::failed_aloud(format!("Error cancelling partition reassignment{s} for:\n{errors}")));
@@ -219,7 +234,11 @@ async fn cancel(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         let _ = write!(shell.output(), "None of the specified partition moves are active.");
     }
     start_moves(client, back, move_timeout(options)?, shell).await?;
-    if options.has("preserve-throttles") { Ok(()) } else { throttles::clear(client, &plan, shell).await.map_err(End::of_class) }
+    if options.has("preserve-throttles") {
+        Ok(())
+    } else {
+        throttles::clear(client, &plan, shell).await.map_err(End::of_class)
+    }
 }
 
 async fn list(client: &mut Client, shell: &mut Shell) -> Result<(), End> {
@@ -283,7 +302,8 @@ async fn rollback_plan(client: &mut Client, plan: &Plan) -> Result<Plan, End> {
 
 /// Where the partitions of these topics are now. The topics must exist.
 async fn current_plan(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Plan, End> {
-    let plan = Plan { assignment: reassignments::assignment(client, topics).await.map_err(End::of_class)?, ..Plan::default() };
+    let plan =
+        Plan { assignment: reassignments::assignment(client, topics).await.map_err(End::of_class)?, ..Plan::default() };
     if let Some(topic) = topics.difference(&plan.topics()).next() {
         return Err(unknown(&format!("Topic {topic} not found.")));
     }

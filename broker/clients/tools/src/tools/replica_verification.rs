@@ -46,7 +46,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 type Copies = BTreeMap<i32, PartitionData>;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let options = Options::parse("Validate that all replicas for a set of topics have the same data.", OPTIONS, arguments)?;
+    let options =
+        Options::parse("Validate that all replicas for a set of topics have the same data.", OPTIONS, arguments)?;
     if !options.has("bootstrap-server") {
         return Err(options.usage("Missing required argument \"[broker-list]\""));
     }
@@ -84,7 +85,8 @@ struct Wanted {
 impl Verification {
     async fn new(options: &Options, shell: &Shell) -> Result<Self, End> {
         let filter = TopicFilter::new(options.value("topics-include")?.unwrap_or(".*"))?;
-        let (partition_bytes_max, wait_ms) = (options.parsed("fetch-size")?.unwrap_or(1 << 20), options.parsed("max-wait-ms")?.unwrap_or(1000));
+        let (partition_bytes_max, wait_ms) =
+            (options.parsed("fetch-size")?.unwrap_or(1 << 20), options.parsed("max-wait-ms")?.unwrap_or(1000));
         let time = options.parsed("time")?.unwrap_or(timestamp::LATEST);
 
         let mut client = shell.client(options)?;
@@ -92,7 +94,10 @@ impl Verification {
         for topic in client.operation("listTopics", async |client| client.metadata(None).await).await?.topics {
             let Some(name) = topic.name.filter(|name| filter.allows(name)) else { continue };
             for row in &topic.partitions {
-                replicas.insert(TopicPartition::new(&name, row.partition_index), row.replica_nodes.iter().map(|id| id.0).collect());
+                replicas.insert(
+                    TopicPartition::new(&name, row.partition_index),
+                    row.replica_nodes.iter().map(|id| id.0).collect(),
+                );
             }
             topic_ids.insert(name.to_string(), topic.topic_id);
         }
@@ -103,7 +108,8 @@ impl Verification {
         }
 
         let mut positions = list_offsets(&mut client, &replicas.keys().cloned().collect(), time).await?;
-        let late = positions.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect();
+        let late =
+            positions.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect();
         positions.extend(list_offsets(&mut client, &late, timestamp::LATEST).await?);
 
         let brokers: BTreeSet<i32> = replicas.values().flatten().copied().collect();
@@ -114,11 +120,13 @@ impl Verification {
     async fn run(&mut self, interval: Duration, shell: &mut Shell) -> End {
         let (mut reported, mut warnings) = (Instant::now(), BTreeSet::new());
         loop {
-            let mut copies = self.fetch(|warning| {
-                if warnings.insert(warning.clone()) {
-                    shell.complain(warning);
-                }
-            }).await;
+            let mut copies = self
+                .fetch(|warning| {
+                    if warnings.insert(warning.clone()) {
+                        shell.complain(warning);
+                    }
+                })
+                .await;
 
             let (mut has_moved, mut largest) = (false, None);
             for (partition, position) in &mut self.wanted.positions {
@@ -137,7 +145,10 @@ impl Verification {
 
             if let Some((lag, partition, offset)) = largest.filter(|_| reported.elapsed() > interval) {
                 let count = self.wanted.positions.len();
-                say(shell, &format!("max lag is {lag} for partition {partition} at offset {offset} among {count} partitions"));
+                say(
+                    shell,
+                    &format!("max lag is {lag} for partition {partition} at offset {offset} among {count} partitions"),
+                );
                 reported = Instant::now();
             }
             if !has_moved {
@@ -149,11 +160,15 @@ impl Verification {
     /// Asks all brokers at once.
     async fn fetch(&mut self, mut warn: impl FnMut(String)) -> BTreeMap<TopicPartition, Copies> {
         let wanted = &self.wanted;
-        let asked = self.clients.iter_mut().map(async |(broker, client)| (*broker, Box::pin(wanted.fetch(client, *broker)).await));
+        let asked = self
+            .clients
+            .iter_mut()
+            .map(async |(broker, client)| (*broker, Box::pin(wanted.fetch(client, *broker)).await));
 
         let mut copies: BTreeMap<TopicPartition, Copies> = BTreeMap::new();
         for (broker, rows) in join_all(asked).await {
-            let rows = rows.inspect_err(|error| warn(format!("WARN The replicas on broker {broker} cannot be read: {error}")));
+            let rows =
+                rows.inspect_err(|error| warn(format!("WARN The replicas on broker {broker} cannot be read: {error}")));
             for (partition, row) in rows.unwrap_or_default() {
                 match check(row.error_code, None) {
                     Ok(()) => _ = copies.entry(partition).or_default().insert(broker, row),
@@ -169,12 +184,21 @@ impl Wanted {
     async fn fetch(&self, client: &mut Client, broker: i32) -> Result<Vec<(TopicPartition, PartitionData)>, Error> {
         let topic = |(name, partitions): (&str, Vec<(i32, &i64)>)| {
             let row = |(index, offset): (i32, &i64)| {
-                FetchPartition::default().with_partition(index).with_fetch_offset(*offset).with_partition_max_bytes(self.partition_bytes_max)
+                FetchPartition::default()
+                    .with_partition(index)
+                    .with_fetch_offset(*offset)
+                    .with_partition_max_bytes(self.partition_bytes_max)
             };
             let id = self.topic_ids.get(name).copied().unwrap_or_default();
-            FetchTopic::default().with_topic(topic_name(name)).with_topic_id(id).with_partitions(partitions.into_iter().map(row).collect())
+            FetchTopic::default()
+                .with_topic(topic_name(name))
+                .with_topic_id(id)
+                .with_partitions(partitions.into_iter().map(row).collect())
         };
-        let here = self.positions.iter().filter(|(partition, _)| self.replicas.get(partition).is_some_and(|ids| ids.contains(&broker)));
+        let here = self
+            .positions
+            .iter()
+            .filter(|(partition, _)| self.replicas.get(partition).is_some_and(|ids| ids.contains(&broker)));
         let request = FetchRequest::default()
             .with_max_wait_ms(self.wait_ms)
             .with_min_bytes(1)
@@ -201,13 +225,20 @@ impl Wanted {
 
 /// Moves `position` over the committed batches that all replicas have sent, and reports checksums that differ.
 /// `Err` is the last line of the tool: the batches end at different offsets, or cannot be read.
-fn compare(partition: &TopicPartition, copies: &Copies, position: &mut i64, mut report: impl FnMut(String)) -> Result<(), String> {
-    let mut unread: Vec<_> = copies.iter().map(|(id, row)| (*id, row.high_watermark, row.records.as_deref().unwrap_or_default())).collect();
+fn compare(
+    partition: &TopicPartition,
+    copies: &Copies,
+    position: &mut i64,
+    mut report: impl FnMut(String),
+) -> Result<(), String> {
+    let mut unread: Vec<_> =
+        copies.iter().map(|(id, row)| (*id, row.high_watermark, row.records.as_deref().unwrap_or_default())).collect();
     loop {
         let mut headers = Vec::new();
         for (id, high_watermark, bytes) in &mut unread {
-            let batch = Batch::parse(bytes)
-                .map_err(|error| format!("Error in processing replica {id} in partition {partition} at offset {position}: {error}"))?;
+            let batch = Batch::parse(bytes).map_err(|error| {
+                format!("Error in processing replica {id} in partition {partition} at offset {position}: {error}")
+            })?;
             let header = batch.map(|batch| batch.header()).filter(|header| header.last_offset() < *high_watermark);
             let Some(header) = header else { return Ok(()) };
             *bytes = &bytes[header.size_in_bytes()..];
@@ -257,7 +288,10 @@ mod tests {
         };
 
         let (mut position, mut reports) = (0, Vec::new());
-        let ended = compare(&TopicPartition::new("t", 0), &(1..).zip(logs.map(copy)).collect(), &mut position, |line| reports.push(line));
+        let ended =
+            compare(&TopicPartition::new("t", 0), &(1..).zip(logs.map(copy)).collect(), &mut position, |line| {
+                reports.push(line)
+            });
         (position, reports, ended)
     }
 
@@ -270,7 +304,9 @@ mod tests {
     #[test]
     fn another_checksum_is_reported_and_other_offsets_end_the_tool() {
         let (position, reports, ended) = compared([("a b cd", 4), ("a x c d", 4)]);
-        assert!(matches!(&reports[..], [line] if line.starts_with("partition t-0 has unmatched checksum at offset 1; ")));
+        assert!(
+            matches!(&reports[..], [line] if line.starts_with("partition t-0 has unmatched checksum at offset 1; "))
+        );
         let line = "partition t-0: replica 1's offset 3 doesn't match replica 2's offset 2";
         assert_eq!((position, ended), (2, Err(line.to_owned())));
     }

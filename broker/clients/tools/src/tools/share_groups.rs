@@ -37,7 +37,11 @@ const OPTIONS: &[Opt] = &[
     value(&["timeout"], "ms", "How long an operation may take; 30000 by default."),
     flag(&["members"], "describe: the members of the group."),
     flag(&["offsets"], "describe: start offsets and lag (the default)."),
-    optional(&["state"], "state,…", "describe: the state of the group. list: show states, or only groups in these states."),
+    optional(
+        &["state"],
+        "state,…",
+        "describe: the state of the group. list: show states, or only groups in these states.",
+    ),
     flag(&["verbose"], "describe: also show epochs."),
     flag(&["dry-run"], "reset-offsets: only show the new offsets."),
     flag(&["execute"], "reset-offsets: change the offsets."),
@@ -124,7 +128,8 @@ fn failed_without_class(error: Error) -> End {
 }
 
 async fn positions(client: &mut Client, group: &str) -> Result<Positions, End> {
-    let found = client.operation("describeShareGroupOffsets", async |client| share_groups::positions(client, group).await);
+    let found =
+        client.operation("describeShareGroupOffsets", async |client| share_groups::positions(client, group).await);
     found.await.map_err(failed_without_class)
 }
 
@@ -163,17 +168,31 @@ fn offsets_table(group: &str, positions: &Positions, hidden: &[&str]) -> String 
         return format!("\nShare group '{group}' has no offset information.");
     }
 
-    let headers = [("GROUP", 15), ("TOPIC", 15), ("PARTITION", 10), ("LEADER-EPOCH", 13), ("START-OFFSET", 13), ("LAG", 0)];
+    let headers =
+        [("GROUP", 15), ("TOPIC", 15), ("PARTITION", 10), ("LEADER-EPOCH", 13), ("START-OFFSET", 13), ("LAG", 0)];
     let rows = positions.iter().map(|(partition, SharePosition { start, lag })| {
         let (epoch, offset) = (or_missing(start.and_then(|it| it.leader_epoch)), or_missing(start.map(|it| it.offset)));
-        vec![group.to_owned(), partition.topic.clone(), partition.partition.to_string(), epoch, offset, or_missing(*lag)]
+        vec![
+            group.to_owned(),
+            partition.topic.clone(),
+            partition.partition.to_string(),
+            epoch,
+            offset,
+            or_missing(*lag),
+        ]
     });
     format!("\n{}", columns_without(hidden, &headers, rows))
 }
 
 fn state_table(group: &Group, coordinator: Option<&Node>, hidden: &[&str]) -> String {
-    let headers =
-        [("GROUP", 15), ("COORDINATOR (ID)", 25), ("STATE", 15), ("GROUP-EPOCH", 12), ("ASSIGNMENT-EPOCH", 17), ("#MEMBERS", 0)];
+    let headers = [
+        ("GROUP", 15),
+        ("COORDINATOR (ID)", 25),
+        ("STATE", 15),
+        ("GROUP-EPOCH", 12),
+        ("ASSIGNMENT-EPOCH", 17),
+        ("#MEMBERS", 0),
+    ];
     format!("\n{}", columns_without(hidden, &headers, [group_tools::state_row(group, coordinator, "  ")]))
 }
 
@@ -219,7 +238,11 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
 
 async fn reset_group(client: &mut Client, reset: &Reset<'_>, group: &str, shell: &mut Shell) -> Result<Offsets, End> {
     let (topics, keeps_offsets) = (reset.options.values("topic"), reset.place == Place::Committed);
-    let known = if keeps_offsets || reset.options.has("all-topics") { positions(client, group).await? } else { Positions::new() };
+    let known = if keeps_offsets || reset.options.has("all-topics") {
+        positions(client, group).await?
+    } else {
+        Positions::new()
+    };
     let wanted = match reset.place {
         Place::These(_) => Ok(BTreeSet::new()),
         _ if !topics.is_empty() => reset::partitions(client, &topics).await,
@@ -251,14 +274,17 @@ async fn all_partitions(client: &mut Client, known: &Positions) -> Result<BTreeS
 
 async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let (group, topics) = (options.required("group")?, Vec::from_iter(BTreeSet::from_iter(options.values("topic"))));
-    let deleted =
-        client.operation("deleteShareGroupOffsets", async |client| share_groups::delete_offsets(client, group, &topics).await);
+    let deleted = client.operation("deleteShareGroupOffsets", async |client| {
+        share_groups::delete_offsets(client, group, &topics).await
+    });
     let outcomes = deleted.await.unwrap_or_else(|error| {
         shell.say(error_text(&error.message));
         topics.iter().map(|topic| ((*topic).to_owned(), Err(error.clone()))).collect()
     });
 
-    let status = |outcome: Result<(), Error>| outcome.map_or_else(|error| format!("Error: {error}"), |()| "Successful".to_owned());
+    let status = |outcome: Result<(), Error>| {
+        outcome.map_or_else(|error| format!("Error: {error}"), |()| "Successful".to_owned())
+    };
     let rows = outcomes.into_iter().map(|(topic, outcome)| vec![topic, status(outcome)]);
     shell.say(format_args!("\n{}", columns(&[("TOPIC", 15), ("STATUS", 0)], rows)));
     Ok(())

@@ -38,7 +38,8 @@ const PURPOSE: &str = "This tool helps to quickly reset an application in order 
     It resets the offsets of input topics and deletes the internal topics. This cannot be undone: try --dry-run first.\n\
     Afterwards call KafkaStreams#cleanUp() or delete the state.dir of each instance, or the results will be wrong.";
 
-const PLACES: [&str; 7] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
+const PLACES: [&str; 7] =
+    ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
 const UNKNOWN_MEMBER_ID: i16 = 25;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
@@ -59,9 +60,12 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     properties.set("bootstrap.servers", "localhost:9092");
     let client = shell.client_with(&options, &mut properties)?;
 
-    let list = |name| options.values(name).into_iter().flat_map(|list| list.split(',')).filter(|it| !it.is_empty()).collect();
-    let (inputs, intermediates, internals) = (list("input-topics"), list("intermediate-topics"), list("internal-topics"));
-    let mut application = Application { client, shell, id, inputs, intermediates, internals, is_dry: options.has("dry-run") };
+    let list =
+        |name| options.values(name).into_iter().flat_map(|list| list.split(',')).filter(|it| !it.is_empty()).collect();
+    let (inputs, intermediates, internals) =
+        (list("input-topics"), list("intermediate-topics"), list("internal-topics"));
+    let mut application =
+        Application { client, shell, id, inputs, intermediates, internals, is_dry: options.has("dry-run") };
     match Box::pin(application.reset(&place, options.has("force"))).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(End::failed("")),
@@ -71,10 +75,12 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
 
 /// Whether Kafka Streams gives this name to an internal topic of the application.
 pub(super) fn is_named_as_internal(topic: &str, application_id: &str) -> bool {
-    const ENDINGS: [&str; 4] = ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    const ENDINGS: [&str; 4] =
+        ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
     const JOINS: [&str; 2] = ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];
     let numbered = topic.strip_suffix("-topic").and_then(|name| name.rsplit_once('-'));
-    let is_of_a_join = numbered.is_some_and(|(name, number)| number.parse::<u64>().is_ok() && JOINS.iter().any(|it| name.ends_with(it)));
+    let is_of_a_join = numbered
+        .is_some_and(|(name, number)| number.parse::<u64>().is_ok() && JOINS.iter().any(|it| name.ends_with(it)));
     topic.starts_with(&format!("{application_id}-")) && (is_of_a_join || ENDINGS.iter().any(|it| topic.ends_with(it)))
 }
 
@@ -96,7 +102,8 @@ impl Application<'_> {
         let topics = self.client.operation("listTopics", async |client| client.topics(None, false).await).await?;
         let topics: BTreeSet<String> = topics.into_keys().filter(|name| !is_internal(name)).collect();
         if self.is_dry {
-            self.shell.say("----Dry run displays the actions which will be performed when running Streams Reset Tool----");
+            self.shell
+                .say("----Dry run displays the actions which will be performed when running Streams Reset Tool----");
         }
 
         let is_complete = self.announce(&topics);
@@ -115,7 +122,11 @@ impl Application<'_> {
         let id = self.id;
         for kind in [GroupKind::Consumer, GroupKind::Streams] {
             let group = match group_tools::describe(&mut self.client, kind, id).await {
-                Err(error) if error.is(code::GROUP_ID_NOT_FOUND) || error.class.ends_with("UnsupportedVersionException") => continue,
+                Err(error)
+                    if error.is(code::GROUP_ID_NOT_FOUND) || error.class.ends_with("UnsupportedVersionException") =>
+                {
+                    continue;
+                }
                 group => group?,
             };
             if group.members.is_empty() {
@@ -126,9 +137,14 @@ impl Application<'_> {
                 return self.client.operation("leaveGroup", async |client| remove_members(client, &group).await).await;
             }
 
-            let members = group.members.iter().map(|it| format!("(memberId={}, clientId={}, host={})", it.id, it.client_id, it.host));
+            let members = group
+                .members
+                .iter()
+                .map(|it| format!("(memberId={}, clientId={}, host={})", it.id, it.client_id, it.host));
             let (name, advice) = match kind {
-                GroupKind::Consumer => ("Consumer", " You can use option '--force' to remove active members from the group."),
+                GroupKind::Consumer => {
+                    ("Consumer", " You can use option '--force' to remove active members from the group.")
+                }
                 _ => ("Streams", ""),
             };
             let message = format!(
@@ -149,15 +165,20 @@ impl Application<'_> {
             self.shell.say("No input or intermediate topics specified. Skipping seek.");
         }
 
-        let roles = [("Reset-offsets", "input", "Topic: ", &self.inputs), ("Seek-to-end", "intermediate", "Topic:", &self.intermediates)];
+        let roles = [
+            ("Reset-offsets", "input", "Topic: ", &self.inputs),
+            ("Seek-to-end", "intermediate", "Topic:", &self.intermediates),
+        ];
         for (action, role, _, names) in roles.iter().filter(|(.., names)| !names.is_empty()) {
             self.shell.say(format_args!("{action} for {role} topics [{}]", names.join(", ")));
         }
         let mut is_complete = true;
         for (_, role, label, names) in roles {
-            let absent: Vec<String> = names.iter().filter(|name| !topics.contains(**name)).map(|name| format!("{label}{name}")).collect();
+            let absent: Vec<String> =
+                names.iter().filter(|name| !topics.contains(**name)).map(|name| format!("{label}{name}")).collect();
             if !absent.is_empty() {
-                self.shell.say(format_args!("Following {role} topics are not found, skipping them\n{}", absent.join("\n")));
+                self.shell
+                    .say(format_args!("Following {role} topics are not found, skipping them\n{}", absent.join("\n")));
                 is_complete = false;
             }
         }
@@ -167,7 +188,8 @@ impl Application<'_> {
     async fn reset_offsets(&mut self, inputs: &[String], intermediates: &[String], place: &Place) -> Result<(), Error> {
         let (id, mut offsets) = (self.id, Offsets::new());
         if !inputs.is_empty() {
-            let partitions = reset::partitions(&mut self.client, &inputs.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+            let partitions =
+                reset::partitions(&mut self.client, &inputs.iter().map(String::as_str).collect::<Vec<_>>()).await?;
             self.shell.say(format_args!("Following input topics offsets will be reset to (for consumer group {id})"));
             offsets = self.new_offsets(&partitions, place).await?;
             for (TopicPartition { topic, partition }, offset) in &offsets {
@@ -175,10 +197,13 @@ impl Application<'_> {
             }
         }
 
-        let others: Vec<&str> = intermediates.iter().filter(|name| !inputs.contains(name)).map(String::as_str).collect();
+        let others: Vec<&str> =
+            intermediates.iter().filter(|name| !inputs.contains(name)).map(String::as_str).collect();
         if !others.is_empty() {
             let partitions = reset::partitions(&mut self.client, &others).await?;
-            self.shell.say(format_args!("Following intermediate topics offsets will be reset to end (for consumer group {id})"));
+            self.shell.say(format_args!(
+                "Following intermediate topics offsets will be reset to end (for consumer group {id})"
+            ));
             for partition in &partitions {
                 self.shell.say(format_args!("Topic: {}", partition.topic));
             }
@@ -197,7 +222,9 @@ impl Application<'_> {
         let mut offsets = list_offsets(&mut self.client, partitions, timestamp::LATEST).await?;
         let found = match place {
             Place::Time(time) => list_offsets(&mut self.client, partitions, *time).await?,
-            Place::These(rows) => rows.iter().filter(|row| row.group == self.id).map(|row| (row.partition.clone(), row.offset)).collect(),
+            Place::These(rows) => {
+                rows.iter().filter(|row| row.group == self.id).map(|row| (row.partition.clone(), row.offset)).collect()
+            }
             Place::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect(),
             Place::Shifted(_) | Place::Committed => reset::committed(&mut self.client, self.id).await?,
         };
@@ -224,7 +251,9 @@ impl Application<'_> {
     }
 
     async fn delete_internal_topics(&mut self, topics: &BTreeSet<String>) -> Result<(), Error> {
-        let is_inferred = |name: &&str| is_named_as_internal(name, self.id) && !self.inputs.contains(name) && !self.intermediates.contains(name);
+        let is_inferred = |name: &&str| {
+            is_named_as_internal(name, self.id) && !self.inputs.contains(name) && !self.intermediates.contains(name)
+        };
         let inferred: Vec<&str> = topics.iter().map(String::as_str).filter(is_inferred).collect();
         if !self.internals.iter().all(|name| inferred.contains(name)) {
             return Err(illegal_argument(
@@ -235,13 +264,17 @@ impl Application<'_> {
             ));
         }
 
-        let (how, names) = if self.internals.is_empty() { ("inferred", &inferred) } else { ("specified", &self.internals) };
+        let (how, names) =
+            if self.internals.is_empty() { ("inferred", &inferred) } else { ("specified", &self.internals) };
         self.shell.say(format_args!("Deleting {how} internal topics [{}]", names.join(", ")));
         let mut outcome = Ok(());
         for name in BTreeSet::from_iter(names).into_iter().filter(|_| !self.is_dry) {
             if let Err(error) = topic_changes::delete(&mut self.client, &[name]).await {
                 self.shell.complain(format_args!("ERROR: deleting topic {name}\n{}", error.with_class()));
-                outcome = Err(Error::of_class("java.lang.RuntimeException", "Encountered an error deleting one or more topics"));
+                outcome = Err(Error::of_class(
+                    "java.lang.RuntimeException",
+                    "Encountered an error deleting one or more topics",
+                ));
             }
         }
         outcome.inspect(|()| self.shell.say("Done."))
@@ -273,7 +306,11 @@ async fn remove_members(client: &mut Client, group: &Group) -> Result<(), Error>
     let answer = client.ask(To::Node(group.coordinator), |_| request).await?;
     check(answer.error_code, None)?;
     // An unknown member has left in the meantime.
-    answer.members.iter().filter(|row| row.error_code != UNKNOWN_MEMBER_ID).try_for_each(|row| check(row.error_code, None))
+    answer
+        .members
+        .iter()
+        .filter(|row| row.error_code != UNKNOWN_MEMBER_ID)
+        .try_for_each(|row| check(row.error_code, None))
 }
 
 #[cfg(test)]
@@ -282,10 +319,14 @@ mod tests {
 
     #[test]
     fn an_internal_topic_has_the_id_in_front_and_a_known_ending() {
-        for topic in ["app-counts-changelog", "app-x-repartition", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0014-topic"] {
+        for topic in
+            ["app-counts-changelog", "app-x-repartition", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0014-topic"]
+        {
             assert!(is_named_as_internal(topic, "app"), "{topic}");
         }
-        for topic in ["apple-counts-changelog", "app-output", "app-14-topic", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic"] {
+        for topic in
+            ["apple-counts-changelog", "app-output", "app-14-topic", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic"]
+        {
             assert!(!is_named_as_internal(topic, "app"), "{topic}");
         }
     }

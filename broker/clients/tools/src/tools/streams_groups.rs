@@ -40,7 +40,11 @@ const OPTIONS: &[Opt] = &[
     value(&["timeout"], "ms", "How long an operation may take; 30000 by default."),
     flag(&["members"], "describe: the members of the group, and their tasks."),
     flag(&["offsets"], "describe: the lag (the default)."),
-    optional(&["state"], "state,…", "describe: the state of the group. list: show states, or only groups in these states."),
+    optional(
+        &["state"],
+        "state,…",
+        "describe: the state of the group. list: show states, or only groups in these states.",
+    ),
     flag(&["topology"], "describe: the topology, if the broker stores a description of it."),
     flag(&["verbose"], "describe: show more."),
     flag(&["dry-run"], "reset-offsets: only show the new offsets."),
@@ -86,11 +90,16 @@ fn check_options(options: &Options) -> Result<(), End> {
     requires_one_of(options, "delete-all-internal-topics", &["delete", "reset-offsets"])?;
 
     let has = |name| options.has(name);
-    let (has_topics, resets, executes) = (has("input-topic") || has("all-input-topics"), has("reset-offsets"), has("execute"));
+    let (has_topics, resets, executes) =
+        (has("input-topic") || has("all-input-topics"), has("reset-offsets"), has("execute"));
     let groups = options.values("group");
-    let several = format!("Option [delete-offsets] supports only one [group] at a time, but found: [{}]", groups.join(", "));
+    let several =
+        format!("Option [delete-offsets] supports only one [group] at a time, but found: [{}]", groups.join(", "));
     for (is_wrong, rule) in [
-        (has("delete") && has_topics, "Kafka Streams does not support topic-specific offset deletion from a streams group."),
+        (
+            has("delete") && has_topics,
+            "Kafka Streams does not support topic-specific offset deletion from a streams group.",
+        ),
         (
             has("delete-offsets") && (groups.is_empty() || !has_topics),
             "Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]",
@@ -136,7 +145,8 @@ async fn input_partitions(client: &mut Client, id: &str, present: &Offsets) -> R
 /// The internal topics of a group that may be deleted: those with a name that Kafka Streams gives.
 async fn internal_topics(client: &mut Client, id: &str, shell: &mut Shell) -> Result<Vec<String>, Error> {
     let group = described(client, id).await?;
-    let (named, others): (Vec<_>, Vec<_>) = group.internal_topics().into_iter().partition(|topic| is_named_as_internal(topic, id));
+    let (named, others): (Vec<_>, Vec<_>) =
+        group.internal_topics().into_iter().partition(|topic| is_named_as_internal(topic, id));
     for topic in others {
         shell.say(error_text(&format!(
             "The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
@@ -152,7 +162,9 @@ async fn delete(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         match internal_topics(client, id, shell).await {
             Ok(names) => _ = topics.insert(id.clone(), names),
             Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => {}
-            Err(error) => shell.say(error_text(&format!("Retrieving internal topics failed due to {}", error.with_class()))),
+            Err(error) => {
+                shell.say(error_text(&format!("Retrieving internal topics failed due to {}", error.with_class())))
+            }
         }
     }
 
@@ -167,7 +179,9 @@ async fn delete(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
                 first_error.get_or_insert(error.with_class());
             }
         }
-        failures.extend(first_error.map(|error| format!("* Internal topics of the streams group '{id}' could not be deleted due to: {error}")));
+        failures.extend(first_error.map(|error| {
+            format!("* Internal topics of the streams group '{id}' could not be deleted due to: {error}")
+        }));
     }
 
     shell.say(deletion::summary(KIND, &outcomes));
@@ -175,7 +189,9 @@ async fn delete(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         shell.say(format_args!("Deletion of some associated internal topics failed:\n{}", failures.join("\n")));
     } else if !topics.is_empty() {
         let ids = topics.into_keys().collect::<Vec<_>>().join("', '");
-        shell.say(format_args!("Deletion of associated internal topics of the streams groups ('{ids}') was successful."));
+        shell.say(format_args!(
+            "Deletion of associated internal topics of the streams groups ('{ids}') was successful."
+        ));
     }
     Ok(())
 }
@@ -215,14 +231,21 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
 }
 
 /// `None` if the reset is refused, or leaves all offsets of the group as they are.
-async fn reset_group(client: &mut Client, reset: &Reset<'_>, id: &str, shell: &mut Shell) -> Result<Option<Offsets>, End> {
+async fn reset_group(
+    client: &mut Client,
+    reset: &Reset<'_>,
+    id: &str,
+    shell: &mut Shell,
+) -> Result<Option<Offsets>, End> {
     let (present, topics) = (reset::committed(client, id).await.map_err(failed)?, reset.options.values("input-topic"));
     let wanted = if matches!(reset.place, Place::These(_)) {
         BTreeSet::new()
     } else if reset.options.has("all-input-topics") {
         input_partitions(client, id, &present).await?
     } else if topics.is_empty() {
-        return Err(reset.options.usage("One of the reset scopes should be defined: --all-input-topics, --input-topic."));
+        return Err(reset
+            .options
+            .usage("One of the reset scopes should be defined: --all-input-topics, --input-topic."));
     } else {
         reset::partitions(client, &topics).await.map_err(|error| group_tools::failed(KIND, &error.message))?
     };
@@ -255,7 +278,9 @@ async fn delete_topics_after_reset(client: &mut Client, options: &Options, id: &
 }
 
 fn table(plan: &Plan) -> String {
-    let line = |group: &str, topic: &str, partition: &str, offset: &str| format!("\n{group:<30} {topic:<30} {partition:<10} {offset:<15}");
+    let line = |group: &str, topic: &str, partition: &str, offset: &str| {
+        format!("\n{group:<30} {topic:<30} {partition:<10} {offset:<15}")
+    };
     let mut text = if plan.is_empty() { String::new() } else { line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET") };
     for (group, offsets) in plan {
         for (TopicPartition { topic, partition }, offset) in offsets {

@@ -48,7 +48,6 @@ const ACTIONS: [&str; 5] = ["list", "describe", "create", "alter", "delete"];
 const REPORTS: [&str; 4] =
     ["under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions"];
 
-
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to create, delete, describe, or change a topic.";
     let options = Options::parse(purpose, &OPTIONS, arguments)?;

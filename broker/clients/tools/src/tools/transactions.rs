@@ -4,13 +4,15 @@ mod hanging;
 
 use jiff::Timestamp;
 use kafka_protocol::messages::{
-    InitProducerIdRequest,
-    WriteTxnMarkersRequest,
+    InitProducerIdRequest, WriteTxnMarkersRequest,
     describe_producers_response::ProducerState,
     describe_transactions_response::TransactionState,
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
-use milena_client::{Client, Coordinated, Error, To, TopicPartition, check, text, topic_name, transactions::{Filter, describe, list, partitions, producers}};
+use milena_client::{
+    Client, Coordinated, Error, To, TopicPartition, check, text, topic_name,
+    transactions::{Filter, describe, list, partitions, producers},
+};
 
 use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Library, Opt, Options, value},

@@ -47,9 +47,14 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let names = Some(&names[..]).filter(|names| !names.is_empty());
     let mut requests = Vec::new();
     for (topic, found) in client.operation("describeTopics", async |client| client.topics(names, false).await).await? {
-        let found = found.map_err(|error| End::failed(format!("Topic {topic} cannot be verified. {}", error.message)))?;
-        for (partition, leader) in (0..).zip(found.leaders).filter(|(index, _)| only.is_none_or(|only| only == *index)) {
-            requests.push((Request { id: rand::random(), topic: topic.clone(), partition, prefer }, leader.map(|it| it.node)));
+        let found =
+            found.map_err(|error| End::failed(format!("Topic {topic} cannot be verified. {}", error.message)))?;
+        for (partition, leader) in (0..).zip(found.leaders).filter(|(index, _)| only.is_none_or(|only| only == *index))
+        {
+            requests.push((
+                Request { id: rand::random(), topic: topic.clone(), partition, prefer },
+                leader.map(|it| it.node),
+            ));
         }
     }
     if let Some(index) = only.filter(|_| requests.is_empty()) {
@@ -67,14 +72,19 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         *verdicts.entry(verification.verdict).or_default() += 1;
     }
 
-    let [equal, different, damaged, unseen] =
-        [Verdict::Equal, Verdict::Different, Verdict::Damaged, Verdict::NotSeen].map(|it| verdicts.get(&it).copied().unwrap_or(0));
+    let [equal, different, damaged, unseen] = [Verdict::Equal, Verdict::Different, Verdict::Damaged, Verdict::NotSeen]
+        .map(|it| verdicts.get(&it).copied().unwrap_or(0));
     let summary = format!("Partitions: {equal} equal, {different} different, {damaged} damaged, {unseen} not seen.");
     Err(if equal == total { End::said(summary) } else { End::failed_aloud(summary) })
 }
 
 /// An error ends the tool. What concerns only this partition counts as not seen.
-async fn verify(client: &mut Client, request: &Request, mut leader: Option<i32>, mut progress: impl FnMut()) -> Result<Verification, Error> {
+async fn verify(
+    client: &mut Client,
+    request: &Request,
+    mut leader: Option<i32>,
+    mut progress: impl FnMut(),
+) -> Result<Verification, Error> {
     let mut attempts = 1..ATTEMPTS;
     loop {
         progress();
@@ -106,5 +116,7 @@ fn lines(Request { topic, partition, .. }: &Request, verification: &Verification
         Verdict::Different => "different",
     };
     let repairs = verification.repairs.iter().map(|repair| format!("{topic}-{partition} repaired: {repair}"));
-    repairs.chain(verification.findings.iter().map(|finding| format!("{topic}-{partition} {verdict}: {finding}"))).collect()
+    repairs
+        .chain(verification.findings.iter().map(|finding| format!("{topic}-{partition} {verdict}: {finding}")))
+        .collect()
 }

@@ -74,7 +74,9 @@ fn lines(mirror: &Mirror) -> Vec<String> {
         Some(format!("{}-{}: {}", topic.name, partition.index, counted(late as usize, "offset")))
     });
     let mut groups: Vec<&Group> = mirror.groups.iter().collect();
-    groups.sort_by_key(|group| Reverse((group.is_unseen, group.partitions_behind, group.partitions_ahead, group.partitions_not_copied)));
+    groups.sort_by_key(|group| {
+        Reverse((group.is_unseen, group.partitions_behind, group.partitions_ahead, group.partitions_not_copied))
+    });
     for part in [
         table(&mirror.topics),
         problems(mirror),

@@ -94,9 +94,9 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     }
     session.say([format!("Deleted the copy of {}.", counted(topics.len(), "topic"))]);
     if mirror.sets_aside && logs.values().any(|log| log.local_start < log.offsets.end) {
-        session.say([
-            "The logs lie aside. On the brokers named above, \"milena storage aside\" lists and exports them.".to_owned()
-        ]);
+        session
+            .say(["The logs lie aside. On the brokers named above, \"milena storage aside\" lists and exports them."
+                .to_owned()]);
     }
     Box::pin(check_result(session, &topics)).await
 }
@@ -163,12 +163,18 @@ fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
             lines.push(format!("    {partition}: {fate}"));
         }
     }
-    lines.push("The mirror then copies what the source has. That needs room beside the logs that lie aside.".to_owned());
+    lines
+        .push("The mirror then copies what the source has. That needs room beside the logs that lie aside.".to_owned());
     if !only_tiered(logs).is_empty() {
-        lines.push("Records that are only in the tier are LOST, unless the source has them. Read them with a consumer first.".to_owned());
+        lines.push(
+            "Records that are only in the tier are LOST, unless the source has them. Read them with a consumer first."
+                .to_owned(),
+        );
     }
     if !sets_aside {
-        lines.push("A broker of an earlier release runs here. It DELETES its logs instead. Upgrade it first.".to_owned());
+        lines.push(
+            "A broker of an earlier release runs here. It DELETES its logs instead. Upgrade it first.".to_owned(),
+        );
     }
     if topics.iter().any(|topic| topic.was_own) {
         lines.push("The ALLOWs and the fence of a diverged topic go too, unless the source has them.".to_owned());
@@ -183,7 +189,11 @@ fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
 fn fate(Log { leader, offsets, local_start }: &Log) -> String {
     let (mut parts, kept) = (Vec::new(), offsets.start.max(*local_start)..offsets.end);
     if offsets.start < kept.start {
-        parts.push(format!("the offsets {} to {} are only in the tier, and are deleted", offsets.start, kept.start - 1));
+        parts.push(format!(
+            "the offsets {} to {} are only in the tier, and are deleted",
+            offsets.start,
+            kept.start - 1
+        ));
     }
     if !kept.is_empty() {
         parts.push(format!("the offsets {} to {} go aside on broker {leader}", kept.start, kept.end - 1));
@@ -204,7 +214,8 @@ async fn offsets_of_groups(client: &mut Client, topics: &[Doomed]) -> Result<Vec
         }
     }
     if !lines.is_empty() {
-        let title = "These groups get the source's offsets instead. One that has none there begins by its auto.offset.reset:";
+        let title =
+            "These groups get the source's offsets instead. One that has none there begins by its auto.offset.reset:";
         lines.insert(0, title.to_owned());
     }
     Ok(lines)
@@ -237,9 +248,14 @@ async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<()
     let failure = session.refresh().await?;
     let mirror = session.mirror().await?;
     let mirrored: BTreeSet<&str> = mirror.topics.iter().map(|topic| &*topic.name).collect();
-    let missing: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).filter(|name| !mirrored.contains(name)).collect();
-    let refused: BTreeSet<&str> =
-        mirror.troubles.iter().filter_map(|trouble| trouble.topic.as_deref()).filter(|name| !mirrored.contains(name)).collect();
+    let missing: BTreeSet<&str> =
+        topics.iter().map(|topic| &*topic.name).filter(|name| !mirrored.contains(name)).collect();
+    let refused: BTreeSet<&str> = mirror
+        .troubles
+        .iter()
+        .filter_map(|trouble| trouble.topic.as_deref())
+        .filter(|name| !mirrored.contains(name))
+        .collect();
     if !refused.is_empty() {
         session.say(problems(&mirror));
         return Err(refusal(format!("{} could not begin.", counted(refused.len(), "topic"))));
@@ -258,10 +274,12 @@ mod tests {
         let topic = Doomed {
             name: "t".to_owned(),
             reason: "failed: why".to_owned(),
-            partitions: 4, was_own: false,
+            partitions: 4,
+            was_own: false,
             has_diverged: false,
         };
-        let log = |index, offsets, local_start| (TopicPartition::new("t", index), Log { leader: 2, offsets, local_start });
+        let log =
+            |index, offsets, local_start| (TopicPartition::new("t", index), Log { leader: 2, offsets, local_start });
         let logs = [log(0, 3..10, 3), log(2, 5..5, 5), log(3, 0..9, 6)].into();
         let lines = plan(&[topic], &logs, true);
         let expected = [

@@ -1,6 +1,9 @@
 //! `--stop`: takes the steps that `milena_mirror::cutover` decides. With `--force` it needs no source.
 
-use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use milena_client::{
     Error,
@@ -137,8 +140,13 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
         }
     }
     let outcome = session.mirror().await;
-    let doubts = outcome.map_or_else(|error| vec![format!("The groups cannot be described: {error}")], |it| doubts(&it));
-    let groups = if doubts.is_empty() { "Copied the last group offsets." } else { "Copied the last group offsets, except as listed." };
+    let doubts =
+        outcome.map_or_else(|error| vec![format!("The groups cannot be described: {error}")], |it| doubts(&it));
+    let groups = if doubts.is_empty() {
+        "Copied the last group offsets."
+    } else {
+        "Copied the last group offsets, except as listed."
+    };
     session.say(doubts);
     session.say([format!("{groups} --describe shows late writes at the source until --delete.")]);
     Ok(())
@@ -160,8 +168,11 @@ fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
     if fences.is_empty() {
         return vec![format!("Stopped {how}. Producers can write here now.")];
     }
-    let title = format!("Stopped {how}, but this cluster denies Write to User:*. If that is an old fence, remove it here:");
-    let command = |resource| format!("kafka-acls.sh --bootstrap-server HERE --remove --deny-principal 'User:*' --operation Write {resource}");
+    let title =
+        format!("Stopped {how}, but this cluster denies Write to User:*. If that is an old fence, remove it here:");
+    let command = |resource| {
+        format!("kafka-acls.sh --bootstrap-server HERE --remove --deny-principal 'User:*' --operation Write {resource}")
+    };
     section(&title, fences.into_iter().map(command))
 }
 
@@ -252,8 +263,10 @@ pub(super) async fn force(session: &mut Session<'_>) -> Result<(), Error> {
 /// What a forced cut-over opens without knowing the source.
 fn risks(mirror: &Mirror) -> Vec<String> {
     let failed = mirror.topics.iter().filter(|topic| topic.state == State::Failed);
-    let failed = failed.map(|topic| format!("{}: {}", topic.name, topic.reason.as_deref().unwrap_or("the reason is unknown")));
-    let mut lines = section("These topics are FAILED, and open with records that may differ from the source's:", failed);
+    let failed =
+        failed.map(|topic| format!("{}: {}", topic.name, topic.reason.as_deref().unwrap_or("the reason is unknown")));
+    let mut lines =
+        section("These topics are FAILED, and open with records that may differ from the source's:", failed);
     lines.extend(doubts(mirror));
     if let Some(topic) = mirror.topics.iter().find(|topic| topic.has_schemas && topic.state != State::Stopped) {
         lines.push(format!(

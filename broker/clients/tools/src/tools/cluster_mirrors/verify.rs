@@ -160,7 +160,8 @@ fn not_compared<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) ->
         notes.push((format!("{} of the source", counted(lacking.len(), "topic")), Finding::Note(text)));
     }
 
-    let ahead = mirror.groups.iter().filter(|it| (!it.has_members && it.partitions_ahead > 0) || it.partitions_not_copied > 0);
+    let ahead =
+        mirror.groups.iter().filter(|it| (!it.has_members && it.partitions_ahead > 0) || it.partitions_not_copied > 0);
     notes.extend(ahead.map(|group| ("groups".to_owned(), Finding::Note(describe::group(group)))));
     notes
 }
@@ -303,7 +304,8 @@ fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
         (0, _) => Err(refusal("Not everything could be compared.")),
         (count, _) => Err(refusal(format!("Found {}.", counted(count, "difference")))),
     };
-    let equal = if hidden.is_empty() { "The copy equals the source." } else { "What the source shows is equal in the copy." };
+    let equal =
+        if hidden.is_empty() { "The copy equals the source." } else { "What the source shows is equal in the copy." };
     let equal = verdict.iter().map(|()| equal.to_owned()).collect();
     ([section("Notes:", notes), differences, unknown, hidden, equal].concat(), verdict)
 }

@@ -118,7 +118,8 @@ fn guessed(bytes: &[u8], header: Option<&[u8]>, is_key: bool) -> Option<Vec<u8>>
     let Some((id, payload)) = wire::split(bytes, header).filter(|_| wire::has_likely_id(bytes, header)) else {
         return wire::plain_key(bytes).filter(|_| is_key).map(|(_, text)| text.into_bytes());
     };
-    let content = wire::guess(&payload).map_or_else(|| all_escaped(&payload), |(_, json)| json.to_string().into_bytes());
+    let content =
+        wire::guess(&payload).map_or_else(|| all_escaped(&payload), |(_, json)| json.to_string().into_bytes());
     Some([format!("schema {id}: ").into_bytes(), content].concat())
 }
 

@@ -30,7 +30,8 @@ impl Locations {
     pub(super) async fn on(client: &mut Client, brokers: impl IntoIterator<Item = i32>) -> Result<Self, End> {
         let (mut unasked, mut found) = (brokers::alive(client).await.map_err(End::of_class)?, Self::default());
         for broker in brokers.into_iter().filter(|broker| unasked.remove(broker).is_some()) {
-            let described = client.operation("describeReplicaLogDirs", async |client| brokers::log_dirs(client, broker).await);
+            let described =
+                client.operation("describeReplicaLogDirs", async |client| brokers::log_dirs(client, broker).await);
             for dir in described.await.map_err(End::of_class)? {
                 for (topic, row) in dir.topics.iter().flat_map(|it| it.partitions.iter().map(|row| (&it.name, row))) {
                     let replica = Replica { broker, partition: TopicPartition::new(topic, row.partition_index) };

@@ -46,4 +46,3 @@ pub(super) async fn clear(client: &mut Client, plan: &Plan, shell: &mut Shell) -
     }
     Ok(())
 }
-

@@ -98,16 +98,23 @@ fn tasks(prefix: &str, assignment: &Assignment) -> String {
         let partitions: Vec<String> = tasks.partitions.iter().map(ToString::to_string).collect();
         format!("{}:[{}]; ", tasks.subtopology_id, partitions.join(","))
     };
-    let roles = [("ACTIVE", &assignment.active_tasks), ("STANDBY", &assignment.standby_tasks), ("WARMUP", &assignment.warmup_tasks)];
+    let roles = [
+        ("ACTIVE", &assignment.active_tasks),
+        ("STANDBY", &assignment.standby_tasks),
+        ("WARMUP", &assignment.warmup_tasks),
+    ];
     let roles = roles.into_iter().filter(|(_, tasks)| !tasks.is_empty());
-    let texts = roles.map(|(role, tasks)| format!("{prefix}{role}: {}", tasks.iter().map(of_subtopology).collect::<String>()));
+    let texts =
+        roles.map(|(role, tasks)| format!("{prefix}{role}: {}", tasks.iter().map(of_subtopology).collect::<String>()));
     texts.collect::<Vec<_>>().concat()
 }
 
 /// The partitions of active tasks. Without a committed offset, all records count as lag.
 async fn offsets(client: &mut Client, group: &Group, hidden: &[&str]) -> Result<String, Error> {
-    let partitions: BTreeSet<TopicPartition> = group.members.iter().flat_map(|member| &member.partitions).cloned().collect();
-    let committed = client.operation("listStreamsGroupOffsets", async |client| groups::committed(client, &group.id).await).await?;
+    let partitions: BTreeSet<TopicPartition> =
+        group.members.iter().flat_map(|member| &member.partitions).cloned().collect();
+    let committed =
+        client.operation("listStreamsGroupOffsets", async |client| groups::committed(client, &group.id).await).await?;
     let starts = list_offsets(client, &partitions, timestamp::EARLIEST).await?;
     let ends = list_offsets(client, &partitions, timestamp::LATEST).await?;
 

@@ -9,7 +9,9 @@ use std::{
 };
 
 use milena_client::{Client, streams_groups};
-use milena_protocol::messages::streams_group::{DescribedGroup, TopologyDescription, TopologyDescriptionNode, description_status};
+use milena_protocol::messages::streams_group::{
+    DescribedGroup, TopologyDescription, TopologyDescriptionNode, description_status,
+};
 
 use super::{KIND, failed};
 use crate::{
@@ -26,7 +28,9 @@ const SINK: i8 = 3;
 pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let mut is_complete = true;
     for id in group_tools::chosen(client, KIND, options).await? {
-        let group = client.operation("describeStreamsGroups", async |client| streams_groups::describe_topology(client, &id).await).await;
+        let group = client
+            .operation("describeStreamsGroups", async |client| streams_groups::describe_topology(client, &id).await)
+            .await;
         let text = text_of(&group.map_err(failed)?.described);
         is_complete &= text.is_ok();
         shell.say(text.unwrap_or_else(|reason| error_text(&reason)));
@@ -39,11 +43,15 @@ fn text_of(group: &DescribedGroup) -> Result<String, String> {
     let id = &group.group_id;
     match (group.topology_description_status, &group.topology_description) {
         (description_status::AVAILABLE, Some(description)) => formatted(description),
-        (description_status::AVAILABLE, None) => Err("Topology description is missing despite status AVAILABLE".to_owned()),
-        (description_status::NOT_STORED, _) => Err(format!("No topology description is stored for streams group '{id}'.")),
-        (description_status::ERROR, _) => {
-            Err(format!("The broker failed to fetch the topology description for streams group '{id}'. See the broker logs for details."))
+        (description_status::AVAILABLE, None) => {
+            Err("Topology description is missing despite status AVAILABLE".to_owned())
         }
+        (description_status::NOT_STORED, _) => {
+            Err(format!("No topology description is stored for streams group '{id}'."))
+        }
+        (description_status::ERROR, _) => Err(format!(
+            "The broker failed to fetch the topology description for streams group '{id}'. See the broker logs for details."
+        )),
         (description_status::NOT_REQUESTED, _) => {
             Err(format!("No topology description is available for streams group '{id}' (status: NOT_REQUESTED)."))
         }
@@ -57,7 +65,8 @@ fn formatted(description: &TopologyDescription) -> Result<String, String> {
         let _ = writeln!(text, "   Sub-topology: {}\n{}", part.subtopology_id, nodes(&part.nodes)?);
     }
     for (index, store) in description.global_stores.iter().enumerate() {
-        let (id, lines) = (description.subtopologies.len() + index, nodes(&[store.source.clone(), store.processor.clone()])?);
+        let (id, lines) =
+            (description.subtopologies.len() + index, nodes(&[store.source.clone(), store.processor.clone()])?);
         let _ = writeln!(text, "   Sub-topology: {id} for global store (will not generate tasks)\n{lines}");
     }
     Ok(text)
@@ -79,8 +88,12 @@ fn nodes(all: &[TopologyDescriptionNode]) -> Result<String, String> {
         let before = neighbours(predecessors.get(name).map_or(&[][..], Vec::as_slice));
         let lines = match node.node_type {
             SOURCE => format!("Source: {name} (topics: [{}])\n      --> {after}", sorted(&node.source_topics)),
-            PROCESSOR => format!("Processor: {name} (stores: [{}])\n      --> {after}\n      <-- {before}", sorted(&node.stores)),
-            SINK => format!("Sink: {name} (topic: {})\n      <-- {before}", node.sink_topic.as_deref().unwrap_or("null")),
+            PROCESSOR => {
+                format!("Processor: {name} (stores: [{}])\n      --> {after}\n      <-- {before}", sorted(&node.stores))
+            }
+            SINK => {
+                format!("Sink: {name} (topic: {})\n      <-- {before}", node.sink_topic.as_deref().unwrap_or("null"))
+            }
             other => return Err(format!("Unknown topology node type: {other}")),
         };
         let _ = writeln!(text, "    {lines}");
@@ -109,7 +122,10 @@ mod tests {
             ..TopologyDescriptionNode::default()
         };
         let nodes = vec![node("in", SOURCE, &["out"]), node("out", SINK, &[])];
-        let store = TopologyDescriptionGlobalStore { source: node("all", SOURCE, &["keep"]), processor: node("keep", PROCESSOR, &[]) };
+        let store = TopologyDescriptionGlobalStore {
+            source: node("all", SOURCE, &["keep"]),
+            processor: node("keep", PROCESSOR, &[]),
+        };
         let subtopologies = vec![TopologyDescriptionSubtopology { subtopology_id: "0".into(), nodes }];
         let expected = [
             "Topologies:",
@@ -127,6 +143,9 @@ mod tests {
             "      <-- all",
             "\n",
         ];
-        assert_eq!(formatted(&TopologyDescription { subtopologies, global_stores: vec![store] }), Ok(expected.join("\n")));
+        assert_eq!(
+            formatted(&TopologyDescription { subtopologies, global_stores: vec![store] }),
+            Ok(expected.join("\n"))
+        );
     }
 }

@@ -143,7 +143,12 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
             match topics.last_mut().filter(|topic| topic.name == name) {
                 Some(topic) => topic.partitions.extend(partitions),
                 None => {
-                    topics.push(Topic { name, id: row.topic_id, partitions: partitions.collect(), configs: Vec::new() });
+                    topics.push(Topic {
+                        name,
+                        id: row.topic_id,
+                        partitions: partitions.collect(),
+                        configs: Vec::new(),
+                    });
                 }
             }
         }

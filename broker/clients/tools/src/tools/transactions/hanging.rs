@@ -2,7 +2,10 @@
 
 use jiff::Timestamp;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
-use milena_client::{Client, Error, TopicPartition, check, transactions::{PARTITIONS_AT_ONCE, hanging, old, producers}};
+use milena_client::{
+    Client, Error, TopicPartition, check,
+    transactions::{PARTITIONS_AT_ONCE, hanging, old, producers},
+};
 
 use super::failed;
 use crate::{

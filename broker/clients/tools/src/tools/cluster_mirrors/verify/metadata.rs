@@ -6,8 +6,8 @@ use std::{
 };
 
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, MetadataRequest, metadata_request::MetadataRequestTopic, describe_configs_request::DescribeConfigsResource,
-    describe_configs_response::DescribeConfigsResourceResult,
+    DescribeConfigsRequest, MetadataRequest, describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResourceResult, metadata_request::MetadataRequestTopic,
 };
 use milena_client::{
     Client, Error, GroupKind, To, TopicPartition, check,
@@ -25,11 +25,11 @@ use milena_mirror::{
     configs,
     offsets::requests::Coordinators,
     settings::Settings,
-    way_back::follows_back,
     verify::{
         Finding,
         metadata::{compare_acls, compare_configs, is_compacted, offset_difference},
     },
+    way_back::follows_back,
 };
 use tokio::time::{Instant, sleep};
 
@@ -140,7 +140,8 @@ impl<'a> Comparison<'a> {
         let id = Box::pin(self.copy.cluster()).await.ok().and_then(|cluster| cluster.id.clone());
         let mut mirrors = Box::pin(self.source.mirrors(None)).await.unwrap_or_default();
         mirrors.retain(|mirror| id.as_ref() == Some(&mirror.source_cluster_id));
-        let copies: BTreeMap<_, _> = mirrors.iter().flat_map(|mirror| &mirror.topics).map(|it| (&it.name, it)).collect();
+        let copies: BTreeMap<_, _> =
+            mirrors.iter().flat_map(|mirror| &mirror.topics).map(|it| (&it.name, it)).collect();
         let is_followed = |topic: &&Topic| {
             let both = copies.get(&topic.name).zip(topic.partitions.first());
             both.is_some_and(|(copy, ours)| {
@@ -162,7 +163,8 @@ impl<'a> Comparison<'a> {
 
         // A group that the mirror knows may be in no list now.
         let kind = |is_share_group| if is_share_group { GroupKind::Share } else { GroupKind::Consumer };
-        let mut all: BTreeMap<_, _> = self.mirror.groups.iter().map(|it| (it.name.clone(), kind(it.is_share_group))).collect();
+        let mut all: BTreeMap<_, _> =
+            self.mirror.groups.iter().map(|it| (it.name.clone(), kind(it.is_share_group))).collect();
         all.extend(listed.iter().map(|group| (group.group_id.to_string(), GroupKind::of(group))));
         all.retain(|name, _| self.settings.copies_group(name));
         let mut groups = Vec::new();
@@ -240,7 +242,11 @@ fn difference(source: &Offsets, here: &Offsets, ends: &BTreeMap<&TopicPartition,
 }
 
 /// A group's committed offsets, or the start offsets of a share group.
-pub(in crate::tools::cluster_mirrors) async fn offsets(client: &mut Client, name: &str, kind: GroupKind) -> Result<Offsets, Error> {
+pub(in crate::tools::cluster_mirrors) async fn offsets(
+    client: &mut Client,
+    name: &str,
+    kind: GroupKind,
+) -> Result<Offsets, Error> {
     let read = client.operation("listGroupOffsets", async |client| {
         if kind == GroupKind::Share {
             let positions = share_groups::positions(client, name).await?.into_iter();
