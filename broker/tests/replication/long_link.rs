@@ -2,7 +2,7 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
@@ -19,6 +19,16 @@ struct Link {
     /// The bytes from broker 1 that are on their way, and the most so far.
     under_way: AtomicUsize,
     most: AtomicUsize,
+    /// While this is set, the link delivers nothing as soon as several rows are on their way.
+    holds_streams: AtomicBool,
+    /// The connections that followers have closed.
+    closed: AtomicUsize,
+}
+
+impl Link {
+    fn has_carried_a_stream(&self) -> bool {
+        self.most.load(Ordering::SeqCst) > 6 * VALUE_BYTES
+    }
 }
 
 /// Starts a cluster in which the followers reach broker 1 through a link with a delay.
@@ -30,7 +40,11 @@ fn start(keys: &str) -> (Cluster, Arc<Link>) {
         for mut near in listener.incoming().flatten() {
             let Ok(mut far) = TcpStream::connect(("127.0.0.1", target)) else { continue };
             delay(far.try_clone().unwrap(), near.try_clone().unwrap(), Arc::clone(&counted));
-            thread::spawn(move || (io::copy(&mut near, &mut far), far.shutdown(Shutdown::Both)));
+            let link = Arc::clone(&counted);
+            thread::spawn(move || {
+                _ = (io::copy(&mut near, &mut far), far.shutdown(Shutdown::Both));
+                link.closed.fetch_add(1, Ordering::SeqCst);
+            });
         }
     });
     cluster.start_all();
@@ -51,6 +65,9 @@ fn delay(mut from: TcpStream, mut to: TcpStream, link: Arc<Link>) {
     thread::spawn(move || {
         for (due, bytes) in arriving {
             thread::sleep(due.saturating_duration_since(Instant::now()));
+            while link.holds_streams.load(Ordering::SeqCst) && link.has_carried_a_stream() {
+                thread::sleep(DELAY);
+            }
             link.under_way.fetch_sub(bytes.len(), Ordering::SeqCst);
             _ = to.write_all(&bytes);
         }
@@ -79,12 +96,34 @@ fn a_follower_gets_several_rows_in_a_round_trip_and_survives_a_kill_among_them()
     write_backlog(&cluster, 400);
     link.most.store(0, Ordering::SeqCst);
     cluster.launch(2);
-    until("the leader sends ahead", || (link.most.load(Ordering::SeqCst) > 6 * VALUE_BYTES).then_some(()));
+    until("the leader sends ahead", || link.has_carried_a_stream().then_some(()));
 
     cluster.kill(2);
     cluster.launch(2);
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("last");
+    until_equal(&cluster, 2);
+}
+
+/// The follower only stopped asking, and the leader went on sending at 20 times the throttle's rate.
+#[test]
+fn a_new_follower_throttle_ends_a_stream() {
+    let (mut cluster, link) = start(&format!("{KEYS}replication.quota.window.size.seconds=3600\n"));
+    cluster.stop(2);
+    write_backlog(&cluster, 400);
+    link.most.store(0, Ordering::SeqCst);
+    link.holds_streams.store(true, Ordering::SeqCst);
+    cluster.launch(2);
+    until("the leader sends ahead", || link.has_carried_a_stream().then_some(()));
+
+    cluster.alter_config(ConfigResourceType::Topic, "follower.replication.throttled.replicas", Some("*"));
+    cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", Some("0"));
+    let closed = link.closed.load(Ordering::SeqCst);
+    link.holds_streams.store(false, Ordering::SeqCst);
+    until("the follower closes the connection", || (link.closed.load(Ordering::SeqCst) > closed).then_some(()));
+    assert!(segment(&cluster, 2).len() < segment(&cluster, 1).len());
+
+    cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", None);
     until_equal(&cluster, 2);
 }
 
