@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     growth,
-    report::{numbers_in, short},
+    report::short,
     warm_up::{self, COMPILERS_PERCENT_MAX, Curve},
 };
 use crate::{
@@ -204,32 +204,7 @@ impl Results {
         lines.extend(wins);
         lines.push("\n## The runs\n".to_owned());
         lines.extend(self.runs.iter().enumerate().map(|(index, run)| describe(index + 1, &run.conditions)));
-        lines.extend(self.warm_ups());
         lines.join("\n") + "\n\n"
-    }
-
-    /// The table of the curves, if a run has any.
-    fn warm_ups(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        for (number, run) in (1..).zip(&self.runs) {
-            let is_used = |curve: &&Curve| run.workloads.iter().any(|id| warm_up::warmed_by(id) == curve.workload);
-            let mut curves: Vec<_> = run.warm_ups.iter().filter(is_used).collect();
-            curves.sort_by_key(|curve| numbers_in(&curve.workload));
-            for curve @ Curve { workload, unit, figures, .. } in curves {
-                let figures: Vec<_> = figures.iter().copied().map(short).collect();
-                let end = if curve.is_warm() { "warm" } else { "not warm" };
-                lines.push(format!(
-                    "| {workload} | {unit} | {} | {end} |{}",
-                    figures.join(", "),
-                    self.run_cell(number)
-                ));
-            }
-        }
-        if !lines.is_empty() {
-            let columns = self.head("| id | | figure of each round, on both cores | at the end |", "|---|---|---|---|");
-            lines.insert(0, format!("\n## Kafka's warm-up\n\n{columns}"));
-        }
-        lines
     }
 
     fn head(&self, names: &str, alignments: &str) -> String {
@@ -374,7 +349,6 @@ mod tests {
 
         let cold = page([8.0, 7.0, 6.0, 5.0], cell(1.0));
         assert!(cold.contains("| 2.00 | 4.00 | not warm |"));
-        assert!(cold.contains("| W90 | x | 8.00, 7.00, 6.00, 5.00 | not warm |\n"));
     }
 
     #[test]
