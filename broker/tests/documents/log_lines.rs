@@ -94,7 +94,7 @@ fn every_error_line_is_explained() {
 }
 
 #[test]
-fn finds_the_message_behind_a_target() {
+fn finds_the_message_after_a_target() {
     let code = r#"error!("a {x}"); tracing::error!(target: "t", "b \"c\"", d); error!(target: T,"e"); my_error!("f")"#;
     assert_eq!(error_messages(code), ["a {x}", "b 'c'", "e"]);
 }

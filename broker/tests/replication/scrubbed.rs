@@ -57,7 +57,7 @@ impl Cluster {
         assert_eq!(self.until_in_sync(&[1, 2]).leader_id.0, 1);
     }
 
-    /// Leaves a stopped broker the files that it would have if its first batch had been a segment, and had vanished.
+    /// Imitates the loss of the oldest segment: removes the first batch from the log of a stopped broker.
     fn lose_first_batch(&self, id: i32) {
         let (sound, first) = (self.first_bytes(id), self.first_segment(id));
         let second = batches(&sound).next().unwrap().unwrap().bytes().len();
@@ -303,7 +303,7 @@ fn a_follower_that_has_lost_its_oldest_records_without_a_trace_is_not_equal() {
     assert!(code == 1 && said.contains("Broker 2 lacks the offsets 0, which have not expired"), "{said}");
 }
 
-/// Its followers once took the loss for retention, and deleted the last copies.
+/// A leader had lost its oldest segments. Its followers mistook that for retention, and deleted the last copies.
 #[test]
 fn a_leader_that_has_lost_its_oldest_segment_gets_it_back() {
     let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);

@@ -6,12 +6,12 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
         "the system's Kerberos library renews tickets from the keytab",
         &["sasl.kerberos.kinit.", "sasl.kerberos.min.time.", "sasl.kerberos.ticket."],
     ),
-    ("the scope of a signed token decides nothing", &["sasl.oauthbearer.scope.claim.name"]),
+    ("Milena does not use a token's scope", &["sasl.oauthbearer.scope.claim.name"]),
     (
-        "this broker has its own times for asking an identity provider",
+        "the timeouts and the renewal of requests to an identity provider are fixed",
         &["sasl.login.connect.", "sasl.login.read.", "sasl.login.refresh."],
     ),
-    ("an identity provider is asked with a client secret", &["sasl.oauthbearer.assertion."]),
+    ("Milena logs in to an identity provider only with a client secret", &["sasl.oauthbearer.assertion."]),
 ];
 
 /// The key about SASL that a name stands for, after the prefixes of a listener and a mechanism.

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The command of a Kafka pod under Strimzi (docs/strimzi.md). It formats new volumes, and deletes nothing.
+# The command of a Kafka pod under Strimzi (docs/kubernetes.md). It formats new volumes, and deletes nothing.
 set -e
 config=$KAFKA_HOME/custom-config
 export KAFKA_OPTS="${KAFKA_OPTS:-} ${STRIMZI_JAVA_SYSTEM_PROPERTIES:-}"

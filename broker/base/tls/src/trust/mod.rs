@@ -1,6 +1,6 @@
 //! Which certificates a truststore accepts: one set of rules for listeners, nodes, tools and identity providers.
 //!
-//! The rules are those of Java's PKIX validator (RFC 5280). `testdata/table` has Java's verdicts, and `docs/tls.md` the
+//! The rules are those of Java's PKIX validator (RFC 5280). `testdata/table` has Java's verdicts, and `docs/tls-reference.md` the
 //! differences. webpki cannot replace this module: it refuses certificates of the usual guides
 //! (version 1, `CA:TRUE` on a host), and it ignores key usage and policies.
 //!

@@ -50,7 +50,7 @@ impl<'a> Config<'a> {
             .collect()
     }
 
-    /// The exceptions of a stack trace, without its frames. The key of each hidden value stands in its place.
+    /// The exceptions of a stack trace, without its frames. Each secret is replaced by the name of its key.
     pub(super) fn exceptions_in(&self, trace: &str) -> Option<String> {
         // A config provider gives the worker values that the config only names.
         if self.0.is_empty() || self.0.values().any(|value| value.contains("${")) {
