@@ -13,7 +13,8 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::collect::Facts;
 use super::ports::{Detail, MetricsPort, Origin};
-use super::{Watched, health, keys, readiness, report};
+use super::{Watched, health, readiness, report};
+use crate::port_keys;
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const CHUNK_BYTES: usize = 64 * 1024;

@@ -290,7 +290,7 @@ mod tests {
         let (mut position, mut reports) = (0, Vec::new());
         let ended =
             compare(&TopicPartition::new("t", 0), &(1..).zip(logs.map(copy)).collect(), &mut position, |line| {
-                reports.push(line)
+                reports.push(line);
             });
         (position, reports, ended)
     }

@@ -163,7 +163,7 @@ async fn delete(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
             Ok(names) => _ = topics.insert(id.clone(), names),
             Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => {}
             Err(error) => {
-                shell.say(error_text(&format!("Retrieving internal topics failed due to {}", error.with_class())))
+                shell.say(error_text(&format!("Retrieving internal topics failed due to {}", error.with_class())));
             }
         }
     }
