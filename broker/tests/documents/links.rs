@@ -27,7 +27,7 @@ fn pages() -> Vec<PathBuf> {
 
     let mut pages = files(&in_workspace("docs"), "md");
     pages.extend(PAGES_AT_THE_ROOT.map(in_workspace));
-    pages.push(broker.join("README.md"));
+    pages.extend([broker.join("README.md"), in_workspace("controller/README.md")]);
     pages.extend(groups.filter(|readme| readme.exists()));
     pages
 }
