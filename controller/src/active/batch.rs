@@ -20,7 +20,7 @@ use crate::submit::{Answer, Request, SubmitError, Submitted, answer};
 
 /// A batch takes no further request once its records have so many bytes (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 const BATCH_BYTES: usize = 8 << 20;
-/// Nor does it take one after deciding for this long. Fencing a broker reads all partitions.
+/// Nor does it take one after deciding for this long. Hundreds of brokers may wait to be fenced.
 const BATCH_TIME: Duration = Duration::from_millis(250);
 /// No single decision may have more; the log could not hold it.
 const DECISION_BYTES_MAX: usize = 32 << 20;

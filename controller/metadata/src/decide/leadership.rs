@@ -20,11 +20,16 @@ pub(super) enum BrokerEvent {
 }
 
 impl BrokerEvent {
-    /// Whether the event can change this partition.
+    fn broker(self) -> i32 {
+        let (BrokerEvent::Leaves(id) | BrokerEvent::Returns(id) | BrokerEvent::StoppedUncleanly(id)) = self;
+        id
+    }
+
+    /// Whether the event can change this partition, which has a replica on the broker.
     fn concerns(self, partition: &PartitionRegistration) -> bool {
         match self {
             BrokerEvent::Leaves(id) => partition.isr.contains(&id),
-            BrokerEvent::Returns(id) => !partition.has_leader() && partition.replicas.contains(&id),
+            BrokerEvent::Returns(_) => !partition.has_leader(),
             BrokerEvent::StoppedUncleanly(id) => partition.isr.contains(&id) || partition.elr.contains(&id),
         }
     }
@@ -49,18 +54,20 @@ pub(super) fn partition_changes_where(
     };
     let mut records = Vec::new();
     for topic in image.topics.iter() {
-        let concerned = |partition: &PartitionRegistration| event.concerns(partition) && also(partition);
-        if !topic.partitions.values().any(|partition| concerned(partition)) {
+        let hosted = topic.partitions_on(event.broker());
+        let mut concerned = hosted.filter(|(_, partition)| event.concerns(partition) && also(partition)).peekable();
+        if concerned.peek().is_none() {
             continue;
         }
+
         let min_isr = min_isr(context, topic);
         let unclean_allowed = unclean_leader_election_enabled(context, topic);
-        for (partition_id, partition) in topic.partitions.iter().filter(|(_, partition)| concerned(partition)) {
+        for (partition_id, partition) in concerned {
             let acceptable = |replica: i32| is_active(replica) && is_directory_online(image, partition, replica);
             let elr_enabled = image.features.elr_enabled();
             let mut change =
-                PartitionChange::new(partition, topic.id, *partition_id, &acceptable, min_isr, &image.features);
-            change.fallback = Candidates::of(context, (topic.id, *partition_id), partition, &is_active).fallback();
+                PartitionChange::new(partition, topic.id, partition_id, &acceptable, min_isr, &image.features);
+            change.fallback = Candidates::of(context, (topic.id, partition_id), partition, &is_active).fallback();
             if unclean_allowed {
                 change.election = Election::Unclean;
             }

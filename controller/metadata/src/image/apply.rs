@@ -39,11 +39,7 @@ impl MetadataImage {
                 if self.topics.by_name(&record.name).is_some() || self.topics.by_id(record.topic_id).is_some() {
                     return None;
                 }
-                self.topics.insert(TopicImage {
-                    name: Arc::clone(&record.name),
-                    id: record.topic_id,
-                    partitions: imbl::OrdMap::new(),
-                });
+                self.topics.insert(TopicImage::new(Arc::clone(&record.name), record.topic_id));
             }
             Record::RemoveTopic(record) => {
                 let topic = self.topics.remove(record.topic_id)?;
@@ -139,7 +135,7 @@ impl MetadataImage {
 
     fn replay_partition(&mut self, record: &PartitionRecord) -> Option<()> {
         self.topics.update(record.topic_id, |topic| {
-            topic.partitions.insert(record.partition_id, Arc::new(PartitionRegistration::from(record)));
+            topic.set_partition(record.partition_id, Arc::new(PartitionRegistration::from(record)));
         })
     }
 
@@ -147,7 +143,7 @@ impl MetadataImage {
         let partition = self.topics.partition_by_id(record.topic_id, record.partition_id)?;
         let changed = Arc::new(partition.merge(record));
         self.topics.update(record.topic_id, |topic| {
-            topic.partitions.insert(record.partition_id, changed);
+            topic.set_partition(record.partition_id, changed);
         })
     }
 

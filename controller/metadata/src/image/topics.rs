@@ -1,6 +1,6 @@
 //! Topics by name and by id, and the state of their partitions.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use imbl::OrdMap;
 use uuid::Uuid;
@@ -23,6 +23,19 @@ pub struct TopicImage {
     pub id: Uuid,
     /// Its partitions, numbered from 0 without a gap.
     pub partitions: OrdMap<i32, Arc<PartitionRegistration>>,
+    by_broker: ByBroker,
+}
+
+/// The broker and the partition of each replica, sorted. It is built on first use, so only the active controller has it.
+/// Later images share it until the replicas change.
+#[derive(Debug, Clone, Default, Eq)]
+struct ByBroker(Arc<OnceLock<Vec<(i32, i32)>>>);
+
+impl PartialEq for ByBroker {
+    /// It follows from the partitions.
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The state of one partition as the controller decided it.
@@ -145,6 +158,33 @@ impl From<&PartitionRecord> for PartitionRegistration {
 }
 
 impl TopicImage {
+    /// A topic without partitions.
+    pub(super) fn new(name: Arc<str>, id: Uuid) -> Self {
+        Self { name, id, partitions: OrdMap::new(), by_broker: ByBroker::default() }
+    }
+
+    /// Adds or replaces a partition.
+    pub(super) fn set_partition(&mut self, index: i32, partition: Arc<PartitionRegistration>) {
+        if self.partitions.get(&index).is_none_or(|before| before.replicas != partition.replicas) {
+            self.by_broker = ByBroker::default();
+        }
+        self.partitions.insert(index, partition);
+    }
+
+    /// The partitions that have a replica on this broker, in order.
+    pub(crate) fn partitions_on(&self, broker: i32) -> impl Iterator<Item = (i32, &PartitionRegistration)> {
+        let replicas = self.by_broker.0.get_or_init(|| {
+            let each = self.partitions.iter().flat_map(|(index, it)| it.replicas.iter().map(|id| (*id, *index)));
+            let mut replicas: Vec<_> = each.collect();
+            replicas.sort_unstable();
+            replicas.dedup();
+            replicas
+        });
+        let from_first = &replicas[replicas.partition_point(|(id, _)| *id < broker)..];
+        let indexes = from_first.iter().take_while(move |(id, _)| *id == broker).map(|(_, index)| *index);
+        indexes.filter_map(|index| Some((index, &**self.partitions.get(&index)?)))
+    }
+
     /// How many partitions it has.
     pub fn partition_count(&self) -> i32 {
         self.partitions.len() as i32
@@ -233,5 +273,44 @@ impl TopicsImage {
                 records.push(Record::Partition(partition.to_record(topic.id, *partition_id)));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn on(replicas: &[i32]) -> Arc<PartitionRegistration> {
+        Arc::new(PartitionRegistration {
+            replicas: replicas.to_vec(),
+            directories: Vec::new(),
+            isr: Vec::new(),
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            leader: NO_LEADER,
+            leader_recovery_state: 0,
+            leader_epoch: 0,
+            partition_epoch: 0,
+        })
+    }
+
+    #[test]
+    fn each_image_finds_the_partitions_of_a_broker_by_its_own_replicas() {
+        let of = |topic: &TopicImage| {
+            [1, 2, 3].map(|id| topic.partitions_on(id).map(|(index, _)| index).collect::<Vec<_>>())
+        };
+        let mut first = TopicImage::new("t".into(), Uuid::nil());
+        first.set_partition(0, on(&[2, 1]));
+        let mut grown = first.clone();
+        grown.set_partition(1, on(&[2, 3]));
+        assert_eq!(of(&first), [vec![0], vec![0], vec![]]);
+        assert_eq!(of(&grown), [vec![0], vec![0, 1], vec![1]]);
+
+        let mut moved = grown.clone();
+        moved.set_partition(0, on(&[3]));
+        assert_eq!(of(&moved), [vec![], vec![1], vec![0, 1]]);
+        assert_eq!(of(&grown), [vec![0], vec![0, 1], vec![1]]);
     }
 }
