@@ -107,9 +107,12 @@ impl Deaths {
 }
 
 /// Whether the processes of all these brokers have ended. Cancel-safe.
+///
+/// One that has never reached this node may live: this node's port may be closed, and the broker's address may be for clients only.
 pub(crate) async fn are_dead(peers: &Peers, brokers: &[Arc<BrokerRegistration>]) -> bool {
+    let were_here = brokers.iter().all(|broker| peers.reversed.has_met(broker.id, broker.incarnation_id));
     let looks: FuturesUnordered<_> = brokers.iter().map(|broker| is_dead(peers, broker)).collect();
-    peers.trusts_refused_connections && looks.all(ready).await
+    peers.trusts_refused_connections && were_here && looks.all(ready).await
 }
 
 async fn is_dead(peers: &Peers, broker: &BrokerRegistration) -> bool {

@@ -45,6 +45,8 @@ pub(crate) struct Reversed {
     unused: Mutex<BTreeMap<NodeId, Vec<Link>>>,
     /// All connections by node id, also those that were taken. The newest is last.
     witnesses: Mutex<BTreeMap<i32, Vec<Witness>>>,
+    /// The incarnation of each broker that has connected last.
+    incarnations: Mutex<BTreeMap<i32, Option<Uuid>>>,
     added: Signals,
     sweep: Sweep,
 }
@@ -57,6 +59,7 @@ impl Reversed {
         }
         let node = link.welcome.node;
         self.witnesses.lock().entry(node.id).or_default().push(link.witness());
+        self.incarnations.lock().insert(node.id, link.incarnation_id);
 
         let mut unused = self.unused.lock();
         let links = unused.entry(node).or_default();
@@ -101,6 +104,11 @@ impl Reversed {
             }
         }
         false
+    }
+
+    /// Whether this start of a broker has ever reached this node.
+    pub(super) fn has_met(&self, node_id: i32, incarnation_id: Uuid) -> bool {
+        self.incarnations.lock().get(&node_id) == Some(&Some(incarnation_id))
     }
 
     /// Whether an unused connection of this start of a broker is open.
@@ -182,13 +190,21 @@ async fn answer_all(
 
 #[cfg(test)]
 mod tests {
-    use milena_metadata::MetadataImage;
+    use milena_metadata::{
+        MetadataImage, Record,
+        record::{BrokerEndpoint, RegisterBrokerRecord},
+    };
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::{changes::Published, config::ControllerConfig, peers::greeting::Hello};
+    use crate::{
+        changes::Published,
+        config::ControllerConfig,
+        peers::{deaths::are_dead, greeting::Hello},
+    };
 
     const ENOUGH: Duration = Duration::from_mins(1);
+    const INCARNATION: Uuid = Uuid::from_u128(44);
 
     /// A controller that has taken the only connection of broker 4, and the broker's end of it.
     async fn taken() -> (Arc<Peers>, Link, TcpStream) {
@@ -198,7 +214,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = PeerStream::connect("127.0.0.1", listener.local_addr().unwrap().port(), ENOUGH).await.unwrap();
         let broker = NodeId { id: 4, directory_id: Uuid::from_u128(4) };
-        peers.reversed.add(Link::reversed(stream, &Hello::new(broker, 1), &peers));
+        let hello = Hello { incarnation_id: Some(INCARNATION), ..Hello::new(broker, 1) };
+        peers.reversed.add(Link::reversed(stream, &hello, &peers));
         let link = peers.reversed.unused.lock().remove(&broker).unwrap().remove(0);
         (peers, link, listener.accept().await.unwrap().0)
     }
@@ -217,6 +234,40 @@ mod tests {
             }
         };
         timeout(ENOUGH, closed).await.unwrap();
+    }
+
+    /// The silence of dead brokers was taken for a closed port, and the lead went from one controller to the next.
+    #[tokio::test]
+    async fn only_a_broker_that_has_been_here_is_known_to_be_dead() {
+        let (peers, link, broker) = taken().await;
+        let port = milena_test_nodes::free_port();
+        let registered = |incarnation_id| {
+            let record = RegisterBrokerRecord {
+                broker_id: 4,
+                is_migrating_zk_broker: false,
+                incarnation_id,
+                broker_epoch: 1,
+                end_points: vec![BrokerEndpoint {
+                    name: "A".into(),
+                    host: "127.0.0.1".into(),
+                    port,
+                    security_protocol: 0,
+                }],
+                features: Vec::new(),
+                rack: None,
+                fenced: false,
+                in_controlled_shutdown: false,
+                log_dirs: Vec::new(),
+                cordoned_log_dirs: None,
+            };
+            let image = MetadataImage::from_records(&[Record::RegisterBroker(record)], 1, 1);
+            image.brokers.alive().cloned().collect::<Vec<_>>()
+        };
+        assert!(!are_dead(&peers, &registered(INCARNATION)).await);
+
+        drop((link, broker));
+        assert!(are_dead(&peers, &registered(INCARNATION)).await);
+        assert!(!are_dead(&peers, &registered(Uuid::nil())).await);
     }
 
     #[tokio::test]

@@ -319,20 +319,15 @@ async fn a_broker_whose_metadata_contradicts_a_restored_controller_is_told_so() 
     wait_for(|| joined.image() == restored.image()).await;
 }
 
-/// The silence of dead brokers was taken for a closed port, and the lead went from one controller to the next.
+/// An address for clients may refuse a controller although the broker runs.
 #[tokio::test]
-async fn the_leader_stays_when_all_brokers_have_ended() {
+async fn a_leader_that_a_broker_has_never_reached_lets_another_voter_lead() {
     let (nodes, session) = (Nodes::new(3), Duration::from_secs(8));
     let config = |id| ControllerConfig { broker_session_timeout: session, ..nodes.config(id) };
     let controllers = futures_util::future::join_all([1, 2, 3].map(|id| nodes.start_with(id, config(id)))).await;
     wait_for_voters(&controllers, &[1, 2, 3]).await;
-    broker_at(&controllers[0], ELSEWHERE, vec![free_port()]).await;
     let epoch = controllers[0].quorum().leader_epoch;
 
-    wait_for(|| !controllers[0].image().brokers.is_unfenced(ELSEWHERE)).await;
-    assert_eq!(controllers[0].quorum().leader_epoch, epoch);
-
-    // Without a listener, nothing shows that this one has ended.
-    broker(&controllers[0], ELSEWHERE + 1).await;
+    broker_at(&controllers[0], ELSEWHERE, vec![free_port()]).await;
     wait_for(|| controllers[0].quorum().leader_epoch > epoch).await;
 }

@@ -13,7 +13,7 @@ use super::best_log::{Candidates, all_can_report};
 pub(super) enum BrokerEvent {
     /// It leaves its ISRs: fenced, stopping or unregistered.
     Leaves(i32),
-    /// It comes back and may lead those of its partitions that have no leader.
+    /// It comes back and may lead what has no leader.
     Returns(i32),
     /// It had stopped without saying so: what it had not synced may be gone.
     StoppedUncleanly(i32),
@@ -25,7 +25,7 @@ impl BrokerEvent {
         id
     }
 
-    /// Whether the event can change this partition, which has a replica on the broker.
+    /// Whether the event can change this partition.
     fn concerns(self, partition: &PartitionRegistration) -> bool {
         match self {
             BrokerEvent::Leaves(id) => partition.isr.contains(&id),
@@ -54,9 +54,15 @@ pub(super) fn partition_changes_where(
     };
     let mut records = Vec::new();
     for topic in image.topics.iter() {
-        let hosted = topic.partitions_on(event.broker());
-        let mut concerned = hosted.filter(|(_, partition)| event.concerns(partition) && also(partition)).peekable();
-        if concerned.peek().is_none() {
+        // As in Kafka, the return of any broker is an occasion for unclean elections.
+        let is_for_all = matches!(event, BrokerEvent::Returns(_)) && unclean_leader_election_enabled(context, topic);
+        let mut concerned: Vec<(i32, &PartitionRegistration)> = if is_for_all {
+            topic.partitions.iter().map(|(index, partition)| (*index, &**partition)).collect()
+        } else {
+            topic.partitions_on(event.broker()).collect()
+        };
+        concerned.retain(|(_, partition)| event.concerns(partition) && also(partition));
+        if concerned.is_empty() {
             continue;
         }
 

@@ -69,6 +69,15 @@ fn a_broker_that_leaves_changes_only_the_partitions_in_whose_isr_it_is() {
 }
 
 #[test]
+fn the_return_of_a_broker_without_a_replica_brings_an_unclean_election() {
+    let mut outage = Outage::with_replicas(&[1, 2, 3], &[]);
+    (1..=3).for_each(|id| outage.restart(id));
+    outage.set("unclean.leader.election.enable", "true");
+    outage.restart(4);
+    assert_ne!(outage.leader(), NO_LEADER);
+}
+
+#[test]
 fn without_eligible_replicas_the_only_replica_stays_in_sync_through_a_crash() {
     let mut outage = Outage::with_replicas(&[1], &[ELIGIBLE_LEADER_REPLICAS_VERSION]);
     outage.restart(1);
