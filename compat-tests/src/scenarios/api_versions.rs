@@ -129,8 +129,8 @@ fn frames(context: &mut Context<'_>) -> Outcome {
     }
     let mut connection = context.connect()?;
     connection.send_body(18, 0, 1, b"bytes behind the body")?;
-    let next_answer = connection.receive::<ApiVersionsRequest>(0)?.response().map(|response| response.error_code);
-    context.record("bytes-behind-the-body", json!(next_answer));
+    let behind = connection.receive::<ApiVersionsRequest>(0)?.response().map(|response| response.error_code);
+    context.record("bytes-behind-the-body", json!(behind));
     connection.send_body(18, 3, 2, &[2, b'a'])?;
     context.record("api-versions-body-cut", connection.receive_frame()?.to_json());
     Ok(())

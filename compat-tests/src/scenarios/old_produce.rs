@@ -278,9 +278,9 @@ fn acks(context: &mut Context<'_>) -> Outcome {
         {
             let mut connection = context.connect()?;
             connection.send_body(0, version, 1, &produce(0, topic, &[(0, Some(set.clone()))]).0)?;
-            let next_answer =
+            let behind =
                 connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
-            context.record(format!("v{version}:0:{step}"), json!(next_answer));
+            context.record(format!("v{version}:0:{step}"), json!(behind));
         }
     }
     let mut connection = context.connect()?;

@@ -277,9 +277,8 @@ fn acks(context: &mut Context<'_>) -> Outcome {
     ] {
         let mut connection = context.connect()?;
         connection.send(9, &produce(9, 0, Topic { name, id }, &[(partition, batch.clone())]))?;
-        let next_answer =
-            connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
-        context.record(format!("acks:0:{step}"), json!(next_answer));
+        let behind = connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
+        context.record(format!("acks:0:{step}"), json!(behind));
     }
     let mut connection = context.connect()?;
     context.ask("end", &mut connection, 1, &list_offsets("produce-acks", &[(0, -1)]))?;

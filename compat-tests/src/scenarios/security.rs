@@ -55,8 +55,7 @@ fn sasl(context: &mut Context<'_>) -> Outcome {
         let authenticate = SaslAuthenticateRequest::default().with_auth_bytes(b"\0user\0password".as_slice().into());
         context.ask(format!("authenticate:v{version}"), &mut connection, version, &authenticate)?;
     }
-    let next_answer =
-        connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
-    context.record("connection-stays", serde_json::json!(next_answer));
+    let behind = connection.call(0, &ApiVersionsRequest::default())?.response().map(|response| response.error_code);
+    context.record("connection-stays", serde_json::json!(behind));
     Ok(())
 }
