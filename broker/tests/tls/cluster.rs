@@ -97,7 +97,7 @@ fn nodes_and_tools_get_their_tokens_from_an_identity_provider() {
     );
     let node = format!(
         "{} | {common} | listener.name.broker.oauthbearer.{jaas} | listener.name.controller.oauthbearer.{jaas} | \
-         sasl.oauthbearer.jwks.endpoint.url=file:../../../compat-tests/oauth/jwks.json | super.users=User:alice | \
+         sasl.oauthbearer.jwks.endpoint.url=file:../../../../compat-tests/oauth/jwks.json | super.users=User:alice | \
          sasl.oauthbearer.expected.issuer=provider | sasl.oauthbearer.expected.audience=kafka",
         SASL.replace("=PLAIN", "=OAUTHBEARER")
     );
