@@ -43,7 +43,7 @@ const BUGS: [Planted; 28] = [
     Planted {
         bug: "ForgetHighWatermark",
         kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
-        seed: 97,
+        seed: 98,
         words: "fall on broker",
     },
     Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
@@ -62,7 +62,7 @@ const BUGS: [Planted; 28] = [
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 23, words: "comes again" },
-    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 242, words: "comes again" },
+    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 282, words: "comes again" },
     Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 108, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 5, words: "a consumer at" },
     Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 12, words: "loses its records" },

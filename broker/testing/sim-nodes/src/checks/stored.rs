@@ -121,7 +121,8 @@ pub(crate) fn log(disk: &SimDisk, topic: &str, partition: i32) -> Vec<Batch> {
 pub(crate) fn headers(disk: &SimDisk, topic: &str, partition: i32) -> Vec<BatchHeader> {
     let mut found = Vec::new();
     for (base_offset, path) in segments(disk, topic, partition) {
-        for header in intact(disk, &path) {
+        // No checksum covers a batch's base offset, so a power cut can zero it alone.
+        for header in intact(disk, &path).into_iter().take_while(|header| header.last_offset() >= base_offset) {
             let fits = i32::try_from(header.last_offset() - base_offset).is_ok();
             assert!(fits, "offset {} overflows the index of {}", header.last_offset(), path.display());
             found.push(header);
