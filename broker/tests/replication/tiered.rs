@@ -191,7 +191,7 @@ fn an_unclean_leader_continues_the_tier() {
 fn an_object_that_hangs_or_is_lost_holds_up_only_its_own_reader() {
     let cluster = Cluster::tiered(&[1, 2]);
     cluster.tier(&["a", "b", "c"]);
-    // With a local copy, the follower would upload the objects again.
+    // If the follower still had these segments, it would upload the lost objects again.
     let has_segment = |base: i64| cluster.log_of(2, 0).join(format!("{base:020}.log")).exists();
     until("the follower has no local copy", || (!(0..3).any(has_segment)).then_some(()));
     let chunks = cluster.chunks();

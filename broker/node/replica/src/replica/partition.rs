@@ -463,7 +463,7 @@ impl Partition {
         self.end(PartitionCore::on_stopped);
     }
 
-    /// The topic is deleted, and the log may be closed. Requests get that error, so that clients seek no other leader.
+    /// Marks the topic as deleted; its log may be closed. Requests then report the deletion, so clients seek no other leader.
     pub fn delete(&self) {
         self.end(PartitionCore::on_deleted);
     }
