@@ -88,6 +88,31 @@ fn a_deleted_key_does_not_return_with_a_replica_that_was_away() {
     });
 }
 
+/// The replica truncated the new value. Its compaction had removed the old one, so it was in sync without the key.
+#[test]
+fn a_replica_has_the_keys_of_a_leader_that_was_elected_uncleanly() {
+    let mut cluster = Cluster::start_with(COMPACTING);
+    cluster.create_topic(&[1, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.until_in_sync(&[1, 2]);
+    cluster.put("key", Some("old"));
+    cluster.stop(2);
+    cluster.put("key", Some("new"));
+    cluster.compact(1, 2);
+    assert_eq!(cluster.values_of(1, "key"), [Some("new".to_owned())]);
+
+    cluster.stop(1);
+    cluster.start(2);
+    let elect = format!("leader-election --election-type unclean --topic {TOPIC} --partition 0");
+    until("the partition has a leader", || (cluster.try_run(&elect).code == Some(0)).then_some(()));
+    cluster.put("other", Some("x"));
+    cluster.start(1);
+    cluster.until_in_sync(&[1, 2]);
+    until("the replica serves the last record", || cluster.values_of(1, "other").pop());
+    assert_eq!(cluster.values_of(1, "key"), [Some("old".to_owned())]);
+    cluster.until_printed(1, "Its own lies aside");
+}
+
 /// Only the first start knew that the log was an older copy. After a second one, the replica continued it across the gap.
 #[test]
 fn a_deleted_key_does_not_return_with_an_older_copy_whose_broker_restarts() {

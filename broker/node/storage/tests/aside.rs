@@ -100,6 +100,28 @@ fn a_truncation_that_keeps_loses_no_record_to_a_kill() {
     }
 }
 
+/// A follower would continue a log that has only its oldest records, or that is empty at a later offset.
+#[test]
+fn a_kill_while_all_is_set_aside_leaves_the_newest_records_or_none() {
+    for after in 0.. {
+        let disk = SimDisk::new(1);
+        let opener = killed(&disk);
+        let mut log = opener.open();
+        log.roll(NOW).unwrap();
+        disk.fail_after(after, Fault::Stop);
+        let is_done = log.set_all_aside(NOW, Reason::Replication).is_ok();
+        disk.crash(Crash::Process);
+
+        let log = opener.open();
+        assert_eq!([offsets_aside(&disk), offsets(&log)].concat(), [0, 1, 2, 3, 4, 5], "{after}");
+        assert_eq!(log.log_end_offset(), if offsets(&log).is_empty() { 0 } else { 6 }, "{after}");
+        if is_done {
+            assert_eq!(log.log_end_offset(), 0);
+            break;
+        }
+    }
+}
+
 #[test]
 fn a_truncation_that_keeps_waits_for_room() {
     let disk = SimDisk::new(1);

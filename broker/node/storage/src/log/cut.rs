@@ -304,7 +304,7 @@ impl Log {
     }
 
     /// Remove a segment so that no power cut brings it back.
-    fn remove_segment(&self, segment: &Segment, reason: Reason) -> Result<(), DiskError> {
+    pub(super) fn remove_segment(&self, segment: &Segment, reason: Reason) -> Result<(), DiskError> {
         let paths = segment.mark_deleted(reason)?;
         ScheduledDeletion::at_once(paths, reason).execute(self.place.disk())?;
         segment.close_file();

@@ -65,6 +65,32 @@ impl Log {
         Ok(true)
     }
 
+    /// Sets all records aside. The log then starts and ends at 0. Call [`Log::prepare_truncation`] first.
+    ///
+    /// The oldest segment goes first. So a crash leaves the newest records or none, and never a log that looks like a follower's
+    /// that only lags.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn set_all_aside(&mut self, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
+        self.check_online()?;
+        self.check_room_for_empty_file()?;
+        let (dir, partition) = (self.place.dir(), self.topic_partition.clone());
+        let shelf = Shelf { dir: &dir, partition: &partition, now };
+
+        self.cutting(|log| {
+            // An empty segment that stayed alone would make the log start at its offset.
+            for segment in log.segments.iter().filter(|segment| segment.size() == 0) {
+                log.remove_segment(segment, Reason::NoRecords)?;
+            }
+            for segment in log.segments.iter().filter(|segment| segment.size() > 0) {
+                shelf.take(segment)?;
+                log.remove_segment(segment, reason)?;
+            }
+            log.restart_at(0, None, now, reason)
+        })
+    }
+
     /// Copies the bytes from `position` on or, without room for them, the bytes before it.
     fn copy_part(&mut self, shelf: &Shelf<'_>, segment: &Segment, position: u64) -> Result<Copied, DiskError> {
         match shelf.copy(segment, std::slice::from_ref(&(position..segment.size()))) {

@@ -115,6 +115,10 @@ impl Partition {
             FollowerAction::None if holds_start => return Err(Refusal::OffsetNotAvailable.into()),
             FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
+            FollowerAction::TruncateTo(offset) if self.may_lack_keys_below(&log, offset) => {
+                let set_aside = |log: &mut Log| self.set_all_aside(log, offset, now, write_checkpoints);
+                crate::env::blocking(|| self.lend(&mut log, set_aside))
+            }
             FollowerAction::TruncateTo(offset) => {
                 let end = self.reader.log_end_offset();
                 if offset < end {
@@ -135,6 +139,22 @@ impl Partition {
             self.append_checked(&mut log, batches.as_ref(), now).await?;
         }
         Ok(true)
+    }
+
+    /// Whether a truncation to `offset` would remove committed records of a compacted topic. Compaction may have removed the older
+    /// values of their keys, here or on an earlier leader, and this leader has only those.
+    ///
+    /// False for a replica that is in sync or eligible: an election counts on its records.
+    fn may_lack_keys_below(&self, log: &Log, offset: Offset) -> bool {
+        let is_trusted = || {
+            let image = self.host.newest_image();
+            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+            registration.is_none_or(|it| it.isr.contains(&self.host.id) || it.elr.contains(&self.host.id))
+        };
+        // After a crash, the checkpoint of the high watermark may be older than that of the cleaner.
+        let committed = self.high_watermark().max(log.position().cleaned);
+        let has_records = log.log_start_offset() < log.log_end_offset();
+        log.config().cleanup_policy.compact && has_records && offset < committed && !is_trusted()
     }
 
     async fn append_checked(

@@ -73,6 +73,26 @@ impl Partition {
         Ok(())
     }
 
+    /// Empties a compacted log whose leader lacks its records from `offset` on, and keeps its files.
+    pub(super) fn set_all_aside(
+        &self,
+        log: &mut Log,
+        offset: Offset,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let (end, directory) = (log.log_end_offset(), self.directory());
+        self.cut(log, 0, write_checkpoints, |log| log.set_all_aside(now, Reason::Replication))?;
+        directory.note_aside();
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "The leader of {} lacks the offsets {offset} to {}, which may have been acknowledged. The topic is compacted, so this \
+             broker copies the leader's whole log. Its own lies aside in {}: see \"milena storage aside\"",
+            self.topic_partition, end - 1, directory.path.display()
+        );
+        Ok(())
+    }
+
     /// Removes all records; the log starts and ends at `offset` from now on.
     pub(super) fn start_at(
         &self,
