@@ -65,6 +65,20 @@ impl ReplicaNode {
         self.clock.now()
     }
 
+    /// The part of a session that this broker counts on. The controller's sessions may be shorter than those configured here.
+    pub fn certain_session(&self) -> Duration {
+        self.quorum.session_timeout / 2
+    }
+
+    /// Waits for a heartbeat which shows that this broker acts on all metadata that existed at this call. Returns false if a
+    /// session passes without one. Cancel-safe.
+    pub(crate) async fn confirms_metadata(&self) -> bool {
+        let mandate = &self.replicas.host().mandate;
+        // A lease runs from the time when its heartbeat was sent.
+        let leased = mandate.leased_beyond(mandate.now() + self.certain_session());
+        !self.controller.has_company() || tokio::time::timeout(self.quorum.session_timeout, leased).await.is_ok()
+    }
+
     /// Has the controller decide, and waits until this broker acts on the outcome: after the answer the next request
     /// on any connection sees it.
     ///

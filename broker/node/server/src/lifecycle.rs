@@ -46,7 +46,7 @@ pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver
     let (mandate, wants_fence) = (&node.replicas.host().mandate, AtomicBool::new(false));
     let watch_for_pauses = async {
         node.controller.in_company().await;
-        pauses::watch(mandate, certain_session(&node), |pause| catch_up(&node, &wants_fence, pause)).await
+        pauses::watch(mandate, node.certain_session(), |pause| catch_up(&node, &wants_fence, pause)).await
     };
     tokio::select! {
         _ = stop.wait_for(|stop| *stop) => {}
@@ -54,11 +54,6 @@ pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver
         never = watch_for_pauses => match never {},
     }
     mandate.renew(None);
-}
-
-/// The part of a session that this broker counts on. The controller's sessions may be shorter than those configured here.
-fn certain_session(node: &ReplicaNode) -> Duration {
-    node.quorum.session_timeout / 2
 }
 
 /// Each heartbeat waits a whole session for its answer, as a healthy quorum may be slow. It may also have gone to a controller
@@ -116,7 +111,7 @@ async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
 /// Extends the lease as soon as this broker acts on the metadata that the controller had at its answer.
 async fn take_lease(node: &ReplicaNode, answer: Answer) {
     if let Some(end) = answer.lease_end
-        && timeout(certain_session(node), node.replicas.applied(answer.offset)).await.is_ok()
+        && timeout(node.certain_session(), node.replicas.applied(answer.offset)).await.is_ok()
     {
         node.replicas.host().mandate.extend_lease(end);
     }
@@ -207,6 +202,6 @@ async fn heartbeat(node: &ReplicaNode, wish: Wish, patience: Duration) -> Result
     if wish != Wish::Leave && !planted::is(Bug::LeadWithoutMetadata) {
         node.replicas.on_heartbeat_answer(response.is_fenced.then_some(offset));
     }
-    let lease_end = (wish == Wish::Serve && !response.is_fenced).then(|| sent + certain_session(node));
+    let lease_end = (wish == Wish::Serve && !response.is_fenced).then(|| sent + node.certain_session());
     Ok(Answer { offset, should_shut_down: response.should_shut_down, lease_end })
 }

@@ -343,16 +343,25 @@ impl<'a> Pass<'a> {
 
     async fn check_tier(&mut self) {
         // A later version makes the manifest of this one garbage.
-        let tier = self.partition.tier();
-        match Box::pin(objects::scrub(&self.scrubber.node, self.partition)).await {
+        let (node, tier) = (&self.scrubber.node, self.partition.tier());
+        let losses = match Box::pin(objects::scrub(node, self.partition)).await {
             Ok(scrubbed) => {
                 self.verification.repairs.extend(scrubbed.repairs);
-                scrubbed.losses.into_iter().for_each(|loss| self.find(Verdict::Damaged, loss));
+                scrubbed.losses
             }
             Err(PartitionError::Tier(error)) if error.is_lost() && self.partition.tier() == tier => {
-                self.find(Verdict::Damaged, format!("The tier lacks its manifest: {error}"));
+                vec![format!("The tier lacks its manifest: {error}")]
             }
-            Err(error) => self.find(Verdict::NotSeen, format!("The tier was not checked: {error}")),
+            Err(error) => return self.find(Verdict::NotSeen, format!("The tier was not checked: {error}")),
+        };
+
+        // Another broker may lead by now, and have removed these objects. The caller notices a new leader.
+        if !losses.is_empty() && !node.confirms_metadata().await {
+            let reason = "this broker's metadata may be outdated";
+            return self.find(Verdict::NotSeen, format!("The tier was not checked: {reason}"));
+        }
+        for loss in losses {
+            self.find(Verdict::Damaged, loss);
         }
     }
 }

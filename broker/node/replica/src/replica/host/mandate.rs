@@ -79,6 +79,11 @@ impl Mandate {
         self.until(|| self.has_lease()).await;
     }
 
+    /// Waits until a lease lasts beyond this time of the steady clock. Cancel-safe.
+    pub(crate) async fn leased_beyond(&self, time: Duration) {
+        self.until(|| (time.as_millis() as u64) < self.lease_end_ms.load(Ordering::SeqCst)).await;
+    }
+
     async fn until(&self, holds: impl Fn() -> bool) {
         loop {
             let mut renewed = pin!(self.renewed.notified());
