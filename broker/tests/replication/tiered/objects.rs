@@ -66,6 +66,23 @@ fn verify_uploads_lost_objects_again() {
     assert!(are_back(&objects));
 }
 
+/// A replica had compacted the log at another time than the uploader. Its index made the intact chunk unreadable for good.
+#[test]
+fn a_lost_index_is_not_made_from_other_bytes_than_the_chunk_has() {
+    let (cluster, objects) = Cluster::with_local_copies();
+    let [(chunk, bytes), (index, _), ..] = &objects[..] else { panic!("{objects:?}") };
+    let mut other = bytes.clone();
+    *other.last_mut().unwrap() ^= 1;
+    fs::write(chunk, other).unwrap();
+    fs::remove_file(index).unwrap();
+    let (code, said) = cluster.verify("");
+    assert!(code != 0 && said.contains("this log has other bytes") && !index.exists(), "{said}");
+
+    fs::write(chunk, bytes).unwrap();
+    assert_eq!(cluster.verify("").0, 0);
+    assert!(are_back(&objects));
+}
+
 #[test]
 fn local_retention_uploads_lost_objects_first_and_a_later_loss_is_reported() {
     let (cluster, objects) = Cluster::with_local_copies();

@@ -118,10 +118,7 @@ impl Objects<'_> {
     /// Uploads the segment's lost objects again, for records from `start` on. Returns a sentence about the repair, if there was one.
     async fn mend(&self, start: Offset) -> Result<Option<String>, PartitionError> {
         let (place, segment) = (self.copy.place, self.segment);
-        let index = match self.remote.load_index(place, segment).await {
-            Err(error) if error.is_lost() => None,
-            index => Some(index?),
-        };
+        let index = self.remote.index_unless_lost(place, segment).await?;
         let mut lost = Vec::from_iter(index.is_none().then_some(Kind::Index));
         for (number, chunk) in (0..).zip(index.iter().flat_map(|index| &index.chunks)) {
             if chunk.end > start && !self.has(Kind::Chunk(number), chunk.bytes.into()).await? {
@@ -198,9 +195,16 @@ impl Objects<'_> {
         while start < segment.extent.end {
             let bytes = self.read_chunk(start..segment.extent.end).await?;
             let Some(last) = batch_headers(&bytes).last() else { return Ok(false) };
-            let kind = writer.add(&bytes).kind;
-            if !self.has(kind, bytes.len() as u64).await? {
-                lost.push(kind);
+            let (chunk, size) = (writer.add(&bytes), bytes.len() as u64);
+            if !self.has(chunk.kind, size).await? {
+                lost.push(chunk.kind);
+            } else if self.remote.get(self.copy.place, chunk, size).await.map_err(TierError::from)? != bytes {
+                // Compaction gives the batches of each replica their own delete horizon. With this log's checksum in the index,
+                // nobody could read the chunk.
+                return Err(local(format!(
+                    "the index of {chunk} is lost, and this log has other bytes than that object"
+                ))
+                .into());
             }
             start = last.next_offset();
         }

@@ -18,7 +18,7 @@ use super::{CachedChunk, Place, Remote, TierError};
 
 /// Chunks that are downloaded ahead of a sequential reader. With 100 ms of latency they allow more than 100 MB/s.
 const CHUNKS_AHEAD: usize = 6;
-/// How often an index is read again before a replica does without it.
+/// How often an index is read before it counts as lost.
 const READS_OF_A_LOST_INDEX: usize = 5;
 
 /// Tells those who got `NotYet` to ask again.
@@ -135,17 +135,25 @@ impl Remote {
         }
     }
 
-    /// Whether the index of a segment is lost in a store that has its first chunk. An unmounted store has neither, and damage
-    /// on the way does not repeat itself.
+    /// Whether the index of a segment is lost in a store that has its first chunk. An unmounted store has neither.
     async fn is_lost_for_good(&self, place: Place, segment: &Segment) -> Result<bool, TierError> {
         self.get(place, segment.id.object(Kind::Chunk(0)), 1).await?;
+        Ok(self.index_unless_lost(place, segment).await?.is_none())
+    }
+
+    /// Reads an index without the cache, and several times if it seems lost: damage on the way does not repeat itself.
+    pub(crate) async fn index_unless_lost(
+        &self,
+        place: Place,
+        segment: &Segment,
+    ) -> Result<Option<SegmentIndex>, TierError> {
         for _ in 0..READS_OF_A_LOST_INDEX {
             match self.load_index(place, segment).await {
                 Err(error) if error.is_lost() => {}
-                outcome => return outcome.map(|_| false),
+                outcome => return outcome.map(Some),
             }
         }
-        Ok(true)
+        Ok(None)
     }
 
     /// The first record with `timestamp` or a later one, in the segments that begin below `local_start`.
@@ -225,7 +233,7 @@ impl Remote {
         self.indexes.get((place, segment.id), self.load_index(place, segment)).await
     }
 
-    pub(crate) async fn load_index(&self, place: Place, segment: &Segment) -> Result<SegmentIndex, TierError> {
+    async fn load_index(&self, place: Place, segment: &Segment) -> Result<SegmentIndex, TierError> {
         let bytes = self.get(place, segment.id.object(Kind::Index), segment.index_bytes).await?;
         Ok(SegmentIndex::decode(segment.id, &bytes)?)
     }
