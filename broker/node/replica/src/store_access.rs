@@ -207,7 +207,7 @@ impl Remote {
         Ok(())
     }
 
-    pub(crate) async fn get(&self, place: Place, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
+    async fn get(&self, place: Place, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
         // With one byte more, the end of the answer is read, and its connection is used again.
         let request = self.store.get(self.name(place, object), bytes_max.saturating_add(1));
         let bytes = self.ask(Request::Read, request).await?;

@@ -195,16 +195,13 @@ impl Objects<'_> {
         while start < segment.extent.end {
             let bytes = self.read_chunk(start..segment.extent.end).await?;
             let Some(last) = batch_headers(&bytes).last() else { return Ok(false) };
-            let (chunk, size) = (writer.add(&bytes), bytes.len() as u64);
-            if !self.has(chunk.kind, size).await? {
+            let chunk = writer.add(&bytes);
+            if !self.has(chunk.kind, bytes.len() as u64).await? {
                 lost.push(chunk.kind);
-            } else if self.remote.get(self.copy.place, chunk, size).await.map_err(TierError::from)? != bytes {
+            } else if !self.remote.has_bytes(self.copy.place, chunk, &bytes).await? {
                 // Compaction gives the batches of each replica their own delete horizon. With this log's checksum in the index,
                 // nobody could read the chunk.
-                return Err(local(format!(
-                    "the index of {chunk} is lost, and this log has other bytes than that object"
-                ))
-                .into());
+                return Ok(false);
             }
             start = last.next_offset();
         }

@@ -12,14 +12,14 @@ use milena_protocol::file_range::FileRange;
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::planted::{self, Bug};
 use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in, snapshot};
-use milena_tier::{CHUNK_BYTES, Catalog, Kind, ObjectId, Segment, SegmentIndex};
+use milena_tier::{CHUNK_BYTES, Catalog, Kind, Object, ObjectId, Segment, SegmentIndex};
 
 use super::{CachedChunk, Place, Remote, TierError};
 
 /// Chunks that are downloaded ahead of a sequential reader. With 100 ms of latency they allow more than 100 MB/s.
 const CHUNKS_AHEAD: usize = 6;
-/// How often an index is read before it counts as lost.
-const READS_OF_A_LOST_INDEX: usize = 5;
+/// How often an object is read before it counts as lost.
+const READS_OF_A_LOST_OBJECT: usize = 5;
 
 /// Tells those who got `NotYet` to ask again.
 pub(crate) type Wake = Box<dyn FnOnce() + Send>;
@@ -147,13 +147,23 @@ impl Remote {
         place: Place,
         segment: &Segment,
     ) -> Result<Option<SegmentIndex>, TierError> {
-        for _ in 0..READS_OF_A_LOST_INDEX {
+        for _ in 0..READS_OF_A_LOST_OBJECT {
             match self.load_index(place, segment).await {
                 Err(error) if error.is_lost() => {}
                 outcome => return outcome.map(Some),
             }
         }
         Ok(None)
+    }
+
+    /// Whether an object has these bytes. It is read several times if it seems to have others.
+    pub(crate) async fn has_bytes(&self, place: Place, object: Object, bytes: &[u8]) -> Result<bool, TierError> {
+        for _ in 0..READS_OF_A_LOST_OBJECT {
+            if self.get(place, object, bytes.len() as u64).await? == bytes {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The first record with `timestamp` or a later one, in the segments that begin below `local_start`.
