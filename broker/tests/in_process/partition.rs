@@ -356,7 +356,7 @@ fn a_follower_fetches_again_after_a_wrong_checksum() {
             gap_end: 0,
             cleaned_everywhere: 0,
         };
-        run(partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(())))
+        run(partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(()), || false))
     };
     let mut torn = batch("value");
     *torn.last_mut().unwrap() ^= 1;

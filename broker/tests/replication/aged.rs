@@ -88,14 +88,15 @@ fn a_deleted_key_does_not_return_with_a_replica_that_was_away() {
     });
 }
 
-/// The replica truncated the new value. Its compaction had removed the old one, so it was in sync without the key.
-#[test]
-fn a_replica_has_the_keys_of_a_leader_that_was_elected_uncleanly() {
-    let mut cluster = Cluster::start_with(COMPACTING);
+/// Broker 1 has replaced the value of `key` and compacted its log. It returns to broker 2, which has only the old value.
+fn returned_after_an_unclean_election(keys: &str) -> Cluster {
+    let mut cluster = Cluster::start_with(&format!("{COMPACTING}{keys}"));
     cluster.create_topic(&[1, 2]);
     cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
     cluster.until_in_sync(&[1, 2]);
     cluster.put("key", Some("old"));
+    // A truncation ends at the last batch that is left. Without this one, the replica would copy the old value again.
+    cluster.put("kept", Some("x"));
     cluster.stop(2);
     cluster.put("key", Some("new"));
     cluster.compact(1, 2);
@@ -109,8 +110,55 @@ fn a_replica_has_the_keys_of_a_leader_that_was_elected_uncleanly() {
     cluster.start(1);
     cluster.until_in_sync(&[1, 2]);
     until("the replica serves the last record", || cluster.values_of(1, "other").pop());
+    cluster
+}
+
+/// The replica truncated the new value. Its compaction had removed the old one, so it was in sync without the key.
+#[test]
+fn a_replica_has_the_keys_of_a_leader_that_was_elected_uncleanly() {
+    let mut cluster = returned_after_an_unclean_election("");
     assert_eq!(cluster.values_of(1, "key"), [Some("old".to_owned())]);
     cluster.until_printed(1, "Its own lies aside");
+}
+
+/// The next unclean election took the replica while it had copied a part of the log.
+#[test]
+fn a_replica_that_may_be_elected_uncleanly_at_any_time_keeps_its_log() {
+    let mut cluster = returned_after_an_unclean_election("unclean.leader.election.enable=true\n");
+    cluster.until_printed(1, "They lie aside");
+    let (code, said) = cluster.verify("");
+    assert!(code == 1 && said.contains("other live keys"), "{said}");
+    let (code, said) = cluster.verify("--partition 0 --prefer 2");
+    assert_eq!(code, 0, "{said}");
+    assert_eq!(cluster.values_of(1, "key"), [Some("old".to_owned())]);
+}
+
+/// Compaction had removed all records of an epoch before the new leader copied the log. Nothing was lost.
+#[test]
+fn a_replica_keeps_its_log_if_its_leader_lacks_a_compacted_epoch() {
+    let mut cluster = Cluster::start_with(COMPACTING);
+    let leader = cluster.add_broker();
+    cluster.set(leader, COMPACTING);
+    cluster.start(leader);
+    cluster.create_topic(&[leader, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.until_in_sync(&[2, leader]);
+    cluster.put("first", Some("x"));
+
+    cluster.stop(leader);
+    cluster.start(leader);
+    cluster.until_in_sync(&[2, leader]);
+    cluster.compact(2, 2);
+    cluster.stop(2);
+    cluster.compact(leader, 2);
+    cluster.reassign(&[3, 2]);
+    until("broker 3 is in sync", || cluster.partition().filter(|it| it.isr_nodes.contains(&3.into())));
+    cluster.stop(leader);
+
+    cluster.start(2);
+    cluster.until_in_sync(&[2, 3]);
+    let log = cluster.log(2);
+    assert!(log.contains("truncating t-0") && !log.contains("Its own lies aside"), "{log}");
 }
 
 /// Only the first start knew that the log was an older copy. After a second one, the replica continued it across the gap.

@@ -60,6 +60,8 @@ impl Partition {
     /// `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer was of no use, and the next fetch would
     /// get it again.
     ///
+    /// A replica that `may_lead_uncleanly` never empties its log to get older values back: it could be elected with half a copy.
+    ///
     /// # Errors
     /// Nothing was appended: the records are damaged, or the disk refuses them.
     pub async fn on_fetch_answer(
@@ -68,6 +70,7 @@ impl Partition {
         answer: LeadersAnswer<'_>,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
+        may_lead_uncleanly: impl Fn() -> bool,
     ) -> Result<bool, AppendFailure> {
         let mut holds_start = false;
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
@@ -115,7 +118,9 @@ impl Partition {
             FollowerAction::None if holds_start => return Err(Refusal::OffsetNotAvailable.into()),
             FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
-            FollowerAction::TruncateTo(offset) if self.may_lack_keys_below(&log, offset) => {
+            FollowerAction::TruncateTo(offset)
+                if self.may_lack_keys_below(&log, offset, answer) && !may_lead_uncleanly() =>
+            {
                 let set_aside = |log: &mut Log| self.set_all_aside(log, offset, now, write_checkpoints);
                 crate::env::blocking(|| self.lend(&mut log, set_aside))
             }
@@ -141,11 +146,11 @@ impl Partition {
         Ok(true)
     }
 
-    /// Whether a truncation to `offset` would remove committed records of a compacted topic. Compaction may have removed the older
-    /// values of their keys, here or on an earlier leader, and this leader has only those.
+    /// Whether a truncation to `offset` would remove committed records for which compaction has removed older values. The leader
+    /// then has only those older values.
     ///
     /// False for a replica that is in sync or eligible: an election counts on its records.
-    fn may_lack_keys_below(&self, log: &Log, offset: Offset) -> bool {
+    fn may_lack_keys_below(&self, log: &Log, offset: Offset, answer: FetchAnswer) -> bool {
         let is_trusted = || {
             let image = self.host.newest_image();
             let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
@@ -153,8 +158,10 @@ impl Partition {
         };
         // After a crash, the checkpoint of the high watermark may be older than that of the cleaner.
         let committed = self.high_watermark().max(log.position().cleaned);
-        let has_records = log.log_start_offset() < log.log_end_offset();
-        log.config().cleanup_policy.compact && has_records && offset < committed && !is_trusted()
+        // A leader that has copied a compacted log may lack a whole epoch without any loss. Its next epoch then begins later.
+        let leaders_end = if let FetchAnswer::Diverging(epoch) = answer { epoch.end_offset } else { offset };
+        let has_local_records = log.log_start_offset() < log.log_end_offset() && !log.config().remote_storage_enable;
+        has_local_records && offset < self.reader.keys_end() && offset.max(leaders_end) < committed && !is_trusted()
     }
 
     async fn append_checked(
