@@ -33,21 +33,27 @@ impl Cluster {
     fn begin_transaction(&self, number: i32) -> EndTxnRequest {
         let producer =
             until("the coordinator is loaded", || Some(self.init_producer(number)).filter(|it| it.error_code == 0));
+        let commit = EndTxnRequest::default()
+            .with_transactional_id(transactional_id(number))
+            .with_producer_id(producer.producer_id)
+            .with_producer_epoch(producer.producer_epoch)
+            .with_committed(true);
+        self.add_partition(&commit);
+        commit
+    }
+
+    /// Adds the topic's partition to the transaction that `end` will end.
+    fn add_partition(&self, end: &EndTxnRequest) {
         let topic = AddPartitionsToTxnTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default()
-            .with_v3_and_below_transactional_id(transactional_id(number))
-            .with_v3_and_below_producer_id(producer.producer_id)
-            .with_v3_and_below_producer_epoch(producer.producer_epoch)
+            .with_v3_and_below_transactional_id(end.transactional_id.clone())
+            .with_v3_and_below_producer_id(end.producer_id)
+            .with_v3_and_below_producer_epoch(end.producer_epoch)
             .with_v3_and_below_topics(vec![topic]);
         until("the partition is added", || {
             let added: AddPartitionsToTxnResponse = self.ask(1, ApiKey::AddPartitionsToTxn, 3, &request)?;
             (added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code == 0).then_some(())
         });
-        EndTxnRequest::default()
-            .with_transactional_id(transactional_id(number))
-            .with_producer_id(producer.producer_id)
-            .with_producer_epoch(producer.producer_epoch)
-            .with_committed(true)
     }
 
     fn end_transaction(&self, request: &EndTxnRequest) {
@@ -142,4 +148,28 @@ fn the_markers_of_many_transactions_share_a_few_connections() {
             .then_some(())
     });
     until("few connections stay", || (descriptors() < before + 20).then_some(()));
+}
+
+/// librdkafka used the sequence of an aborted batch again. The leader acknowledged the new record without writing it, and the
+/// transaction committed without it.
+#[test]
+fn the_sequence_of_an_aborted_batch_acknowledges_no_new_record() {
+    let cluster = Cluster::start();
+    cluster.create_partitions(TRANSACTIONS, 1, &[1]);
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    let abort = cluster.begin_transaction(0).with_committed(false);
+    let send = |value| {
+        let batch = BatchBuilder::new().producer(abort.producer_id.0, abort.producer_epoch, 0);
+        let request =
+            produce_request(batch.transactional(true), -1, value).with_transactional_id(Some(transactional_id(0)));
+        let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request).unwrap();
+        let row = &answer.responses[0].partition_responses[0];
+        ResponseError::try_from_code(row.error_code).map_or(Ok(row.base_offset), Err)
+    };
+    assert_eq!([send("aborted"), send("aborted")], [Ok(0); 2]);
+
+    cluster.end_transaction(&abort);
+    cluster.add_partition(&abort);
+    assert_eq!(send("new"), Err(ResponseError::OutOfOrderSequenceNumber));
 }

@@ -105,11 +105,15 @@ impl ProducerStateEntry {
         self.batches = batches;
     }
 
+    /// The batch that `header` repeats. In a transaction, only the batches of that transaction count, unlike in Kafka: librdkafka
+    /// can use the sequences of an aborted batch again, and its new records would be acknowledged without being written.
     pub(super) fn find_duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         if header.producer_epoch != self.producer_epoch {
             return None;
         }
-        let (first, last) = (header.base_sequence, header.last_sequence());
-        self.batches.iter().find(|batch| batch.first_sequence() == first && batch.last_sequence == last).copied()
+        let from_offset = if header.attributes.is_transactional() { self.current_txn_first_offset? } else { 0 };
+        let sequences = (header.base_sequence, header.last_sequence());
+        let mut candidates = self.batches.iter().filter(|batch| batch.last_offset >= from_offset);
+        candidates.find(|batch| (batch.first_sequence(), batch.last_sequence) == sequences).copied()
     }
 }

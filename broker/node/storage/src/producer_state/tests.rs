@@ -95,6 +95,24 @@ fn a_transaction_is_unstable_until_its_marker_is_below_the_high_watermark() {
 }
 
 #[test]
+fn a_batch_is_no_duplicate_of_one_whose_transaction_has_ended() {
+    for committed in [false, true] {
+        let (old, new) = (transactional(batch(0, 0, 0, 2)), transactional(batch(3, 0, 2, 1)));
+        let check = |state: &ProducerState, header| state.check_data(header, AppendOrigin::Client);
+        let is_refused = |checked| matches!(checked, Err(ProducerStateError::OutOfOrderSequence(_)));
+        let mut state = after(&[old]);
+        assert_eq!(check(&state, &old), Ok(Checked::Duplicate(BatchMetadata::of(&old))));
+
+        state.apply_marker(&batch(2, 0, -1, 1), &EndTxn { committed, coordinator_epoch: 0, timestamp: 200 });
+        assert!(is_refused(check(&state, &old)));
+
+        state.apply_data(&new);
+        assert!(is_refused(check(&state, &old)));
+        assert_eq!(check(&state, &new), Ok(Checked::Duplicate(BatchMetadata::of(&new))));
+    }
+}
+
+#[test]
 fn a_marker_of_a_replaced_coordinator_is_fenced() {
     let mut state = after(&[transactional(batch(0, 0, 0, 1))]);
     let marker = |coordinator_epoch| EndTxn { committed: true, coordinator_epoch, timestamp: 0 };
