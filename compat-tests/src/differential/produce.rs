@@ -27,11 +27,17 @@ pub(super) struct Writer {
     pub(super) epoch: i16,
     /// The base sequence and record count of the batches that were appended in this epoch.
     appended: BTreeMap<Place, Vec<(i32, i32)>>,
+    /// Those among them whose transaction may have ended.
+    ended: BTreeMap<Place, Vec<(i32, i32)>>,
 }
 
 impl Writer {
     pub(super) fn new(id: i64, epoch: i16) -> Self {
-        Self { id, epoch, appended: BTreeMap::new() }
+        Self { id, epoch, appended: BTreeMap::new(), ended: BTreeMap::new() }
+    }
+
+    pub(super) fn end_transaction(&mut self) {
+        self.ended.clone_from(&self.appended);
     }
 
     /// Takes over an id and an epoch. Sequence numbers begin anew if either has changed.
@@ -144,12 +150,16 @@ impl<B: Brokers> Workload<B> {
         let count = one_of(&mut self.random, &[1, 1, 1, 2, 3, 8]);
         let appended = writer.and_then(|index| self.writers[index].appended.get(&place)).map_or(&[][..], Vec::as_slice);
         let next = appended.last().map_or(0, |(sequence, count)| sequence.wrapping_add(*count) & i32::MAX);
-        match self.random.random_range(0..40) {
+        let chosen = match self.random.random_range(0..40) {
             // A broker remembers five batches.
             0..3 => appended.iter().rev().nth(self.random.random_range(0..7)).copied().unwrap_or((next, count)),
             3 => (one_of(&mut self.random, &[0, -1, next.saturating_add(1), next - 1, i32::MAX - 1]), count),
             _ => (next, count),
-        }
+        };
+
+        // Avoids the deviation of decision 17: only Kafka takes a batch for a duplicate of one whose transaction has ended.
+        let ended = writer.and_then(|index| self.writers[index].ended.get(&place));
+        if ended.is_some_and(|ended| ended.contains(&(chosen.0.max(0), chosen.1))) { (next, count) } else { chosen }
     }
 
     /// The size of a batch's first value. A batch of one record is 70 bytes larger, or 72 if it has a megabyte.

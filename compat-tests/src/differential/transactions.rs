@@ -118,6 +118,7 @@ impl<B: Brokers> Workload<B> {
     fn end_transaction(&mut self, sender: Sender) -> Outcome {
         let version = if sender.adds_by_writing() { 5 } else { self.random.random_range(0..=4) };
         let mut commits = self.once_in(2);
+        self.writers[sender.index].end_transaction();
         for _ in 0..=u8::from(self.once_in(8)) {
             let response = self.brokers.ask(version, |names| end(&sender.named(names), commits))?;
             self.brokers.until_markers_are_written(sender.index)?;
