@@ -106,7 +106,7 @@ fn rest_of_header(frame: &mut Bytes, header_version: i16) -> Result<StrBytes, Wi
 
 /// Replaces what is not UTF-8, as Java does. The text gets into records, and Kafka reads no string above 32,767 bytes.
 fn repaired(bytes: &[u8]) -> String {
-    let mut text = String::from_utf8_lossy(bytes).into_owned();
+    let mut text = crate::utf8::decode_as_java(bytes);
     text.truncate(text.floor_char_boundary(i16::MAX as usize));
     text
 }

@@ -13,8 +13,8 @@
 //! What is refused is what Kafka's own generated readers refuse (`MessageDataGenerator`): missing bytes, null where it
 //! is not allowed, varints of more than five bytes, strings above 32767 bytes, arrays above a million elements, more than
 //! 10,000 tagged fields in a struct, a known tag in a version that does not have it.
-//! Invalid UTF-8, lengths below -1 and odd presence bytes are refused too, because the crate refuses them
-//! where Kafka replaces the characters or reads null. Like Kafka we accept duplicate and unordered tags, any unknown
+//! Lengths below -1 and odd presence bytes are refused too, because the crate refuses them where Kafka reads null.
+//! [`admit`] replaces invalid UTF-8 as Kafka does, and all other checks refuse it. Like Kafka we accept duplicate and unordered tags, any unknown
 //! tag, sizes of known tags that are wrong, and bytes after a complete body.
 //!
 //! Each version of each message is compiled to a short flat program when first seen (`program`).
@@ -25,6 +25,8 @@ mod program;
 mod walk;
 
 use std::sync::OnceLock;
+
+use bytes::BytesMut;
 
 use crate::definitions::{self, Message};
 use program::Program;
@@ -178,6 +180,23 @@ pub fn measure(api_key: i16, api_version: i16, body: &[u8]) -> Result<Measured, 
     measure_message(definitions::request(api_key), api_key, api_version, body)
 }
 
+/// Like [`measure`], but replaces invalid UTF-8 in the body's strings as Java does. The new body counts as decoded bytes.
+pub fn admit(api_key: i16, api_version: i16, body: &mut BytesMut) -> Result<Measured, GuardError> {
+    match measure(api_key, api_version, body) {
+        Err(GuardError::InvalidUtf8 { .. }) => replace_invalid_utf8(api_key, api_version, body),
+        measured => measured,
+    }
+}
+
+#[cold]
+fn replace_invalid_utf8(key: i16, version: i16, body: &mut BytesMut) -> Result<Measured, GuardError> {
+    let program = definitions::request(key).and_then(|message| compiled(message, version));
+    let program = program.ok_or(GuardError::UnknownVersion { key, version })?;
+    let (repaired, decoded_bytes) = walk::repair(program, body, decoded_limit(body.len()))?;
+    *body = repaired;
+    Ok(Measured { body_bytes: body.len(), decoded_bytes })
+}
+
 /// Checks a response's body, what follows its header: the answers of other brokers.
 pub fn check_response(api_key: i16, api_version: i16, body: &[u8]) -> Result<(), GuardError> {
     measure_message(definitions::response(api_key), api_key, api_version, body).map(|_| ())
@@ -271,6 +290,25 @@ mod tests {
         let tags = |count: [u8; 2]| check(16, 3, &[count.to_vec(), vec![0; 2 * 10_001]].concat());
         assert_eq!(tags([0x90, 0x4e]), Ok(()));
         assert_eq!(tags([0x91, 0x4e]), Err(GuardError::CountAboveLimit { at: 0, count: 10_001, max: 10_000 }));
+    }
+
+    #[test]
+    fn invalid_utf8_is_replaced_with_new_lengths() {
+        let admitted = |version, body: &[u8]| {
+            let mut body = BytesMut::from(body);
+            admit(42, version, &mut body).map(|_| body.to_vec())
+        };
+        // DeleteGroups has an array of strings.
+        let expected = "\0\0\0\x03\0\x04a\u{fffd}\0\x01b\0\x03\u{fffd}";
+        assert_eq!(admitted(0, b"\0\0\0\x03\0\x02a\xfc\0\x01b\0\x01\xff"), Ok(expected.into()));
+        let expected = [&[2, 0x97, 1], "\u{fffd}".repeat(50).as_bytes(), &[0]].concat();
+        assert_eq!(admitted(2, &[&[2, 51][..], &[0xff; 50], &[0]].concat()), Ok(expected));
+
+        // No record and no response could hold this string.
+        let long = [&[0, 0, 0, 1, 0x30, 0][..], &[0xff; 0x3000]].concat();
+        assert_eq!(admitted(0, &long), Err(GuardError::StringTooLong { at: 4, length: 0x9000 }));
+        let many = [vec![0, 0, 8, 0], [&[0x20, 0][..], &[0xff; 0x2000]].concat().repeat(0x800)].concat();
+        assert!(matches!(admitted(0, &many), Err(GuardError::DecodedTooLarge { .. })));
     }
 
     #[test]

@@ -32,6 +32,7 @@ pub mod records;
 #[cfg(test)]
 mod test_support;
 pub mod types;
+mod utf8;
 pub mod wire;
 
 pub use kafka_protocol;

@@ -1,7 +1,11 @@
-//! The walk of a program over bytes. It allocates nothing and recurses no deeper than the message's structs are nested.
+//! The walk of a program over bytes. It recurses no deeper than the message's structs are nested, and only a repair allocates.
+
+use bytes::BytesMut;
 
 use super::program::{Array, KnownTag, Null, Program, Step};
 use super::{GuardError, Measured};
+use crate::utf8::decode_as_java;
+use crate::wire::{Encoding, Writer};
 
 /// What the decoder may allocate once, besides structs: the shared counter of the frame's buffer.
 const DECODER_BYTES: usize = 64;
@@ -18,9 +22,28 @@ const TAGGED_FIELD_BYTES_MIN: usize = 2;
 
 /// Walks a program over `bytes`, letting the decoder allocate up to `limit`.
 pub(super) fn measure(program: &Program, bytes: &[u8], limit: usize) -> Result<Measured, GuardError> {
-    let mut walk = Walk { program, bytes, at: 0, decoded: DECODER_BYTES, limit };
+    let mut walk = Walk { program, bytes, at: 0, decoded: DECODER_BYTES, limit, repair: None };
     walk.steps(0, program.steps.len())?;
     Ok(Measured { body_bytes: walk.at, decoded_bytes: walk.decoded })
+}
+
+/// As [`measure`]. Returns a copy of the message whose strings are valid UTF-8, and the decoded bytes including that copy.
+pub(super) fn repair(program: &Program, bytes: &[u8], limit: usize) -> Result<(BytesMut, usize), GuardError> {
+    let mut repair = Repair::default();
+    let mut walk = Walk { program, bytes, at: 0, decoded: DECODER_BYTES, limit, repair: Some(&mut repair) };
+    walk.charge(bytes.len())?;
+    walk.steps(0, program.steps.len())?;
+
+    let Walk { at, decoded, .. } = walk;
+    repair.copy.extend_from_slice(&bytes[repair.copied..at]);
+    Ok((repair.copy, decoded))
+}
+
+#[derive(Default)]
+struct Repair {
+    copy: BytesMut,
+    /// The copy stands for the original bytes below this offset.
+    copied: usize,
 }
 
 struct Walk<'a> {
@@ -30,6 +53,8 @@ struct Walk<'a> {
     at: usize,
     decoded: usize,
     limit: usize,
+    /// Without it, invalid UTF-8 is an error.
+    repair: Option<&'a mut Repair>,
 }
 
 impl<'a> Walk<'a> {
@@ -45,13 +70,13 @@ impl<'a> Walk<'a> {
                     let at = self.at;
                     let length = i16::from_be_bytes(self.fixed()?);
                     if let Some(length) = signed(at, i32::from(length), null)? {
-                        self.string(at, length)?;
+                        self.string(at, length, Encoding::Plain)?;
                     }
                 }
                 Step::CompactString(null) => {
                     let at = self.at;
                     if let Some(length) = self.compact(null)? {
-                        self.string(at, length)?;
+                        self.string(at, length, Encoding::Flexible)?;
                     }
                 }
                 Step::Bytes(null) => {
@@ -133,7 +158,12 @@ impl<'a> Walk<'a> {
             let size = self.varint()? as usize;
             match known.iter().find(|known| known.tag == tag) {
                 // The size counts nothing here: Kafka and the crate read the value as its type says.
-                Some(KnownTag { steps: Some(steps), .. }) => self.steps(steps.start, steps.end)?,
+                Some(KnownTag { steps: Some(steps), .. }) => {
+                    // A longer string would falsify the size. Only brokers send strings in tagged fields.
+                    let repair = self.repair.take();
+                    self.steps(steps.start, steps.end)?;
+                    self.repair = repair;
+                }
                 Some(KnownTag { steps: None, .. }) => return Err(GuardError::TagNotValid { at, tag }),
                 None => {
                     self.charge(if unknown_before { NEXT_TAG_BYTES } else { FIRST_TAG_BYTES })?;
@@ -145,14 +175,27 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    fn string(&mut self, at: usize, length: usize) -> Result<(), GuardError> {
+    fn string(&mut self, at: usize, length: usize, encoding: Encoding) -> Result<(), GuardError> {
         if length > STRING_BYTES_MAX {
             return Err(GuardError::StringTooLong { at, length });
         }
-        match std::str::from_utf8(self.take(length)?) {
-            Ok(_) => Ok(()),
-            Err(_) => Err(GuardError::InvalidUtf8 { at }),
+        let text = self.take(length)?;
+        if std::str::from_utf8(text).is_ok() { Ok(()) } else { self.repair_string(at, text, encoding) }
+    }
+
+    /// Copies all bytes up to the string's length at `at`, and then the repaired string.
+    #[cold]
+    fn repair_string(&mut self, at: usize, invalid: &[u8], encoding: Encoding) -> Result<(), GuardError> {
+        let repair = self.repair.as_mut().ok_or(GuardError::InvalidUtf8 { at })?;
+        let text = decode_as_java(invalid);
+        if text.len() > STRING_BYTES_MAX {
+            return Err(GuardError::StringTooLong { at, length: text.len() });
         }
+
+        repair.copy.extend_from_slice(&self.bytes[repair.copied..at]);
+        Writer::new(&mut repair.copy, encoding).string(&text);
+        repair.copied = self.at;
+        self.charge(text.len())
     }
 
     fn charge(&mut self, memory: usize) -> Result<(), GuardError> {

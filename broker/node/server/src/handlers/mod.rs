@@ -301,12 +301,13 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         Ok(head) => head,
         Err(error) => return Reply::Close(format!("invalid header of {} v{version}: {error}", api.name)),
     };
-    let decoded_bytes = match guard::measure(key, version, &frame) {
+    let body_bytes = frame.len();
+    let decoded_bytes = match guard::admit(key, version, &mut frame) {
         Ok(measured) => measured.decoded_bytes,
         Err(error) => return Reply::Close(format!("invalid body of {} v{version}: {error}", api.name)),
     };
-    let _memory = if decoded_bytes > guard::usual_decoded_bytes(frame.len()) {
-        match Box::pin(node.dense_requests.admit(key, frame.len(), decoded_bytes)).await {
+    let _memory = if decoded_bytes > guard::usual_decoded_bytes(body_bytes) {
+        match Box::pin(node.dense_requests.admit(key, body_bytes, decoded_bytes)).await {
             Ok(memory) => Some(memory),
             Err(reason) => {
                 return Reply::Close(format!("{} v{version} has very many short rows, and {reason}", api.name));
