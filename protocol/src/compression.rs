@@ -5,7 +5,7 @@
 //! independent 64 KiB blocks without checksums (Java refuses dependent ones, so they are refused here, too).
 //! Source: `org.apache.kafka.common.compress.*`, `org.xerial.snappy.Snappy{Input,Output}Stream`.
 
-mod lz4_of_magic_0;
+mod lz4_header;
 
 use std::io::{self, Read, Write};
 
@@ -115,6 +115,9 @@ pub enum CompressionError {
         /// What it said.
         reason: String,
     },
+    /// An lz4 frame is readable, but its content has another checksum or size than the frame declares.
+    #[error("the content of the lz4 frame does not have the declared checksum or size")]
+    WrongContent,
     /// The stream holds more than the caller wants.
     #[error("{} data holds more than {max_output} bytes", codec.name())]
     TooLarge {
@@ -162,6 +165,24 @@ pub fn decompress_into(
     max_output: usize,
     output: &mut Vec<u8>,
 ) -> Result<(), CompressionError> {
+    ignore_wrong_content(decompress_strictly_into(codec, input, max_output, output))
+}
+
+/// Kafka does not check an lz4 frame's content, so its logs may hold frames that fail the check.
+fn ignore_wrong_content(result: Result<(), CompressionError>) -> Result<(), CompressionError> {
+    if matches!(result, Err(CompressionError::WrongContent)) { Ok(()) } else { result }
+}
+
+/// As [`decompress_into`], for a producer's batch.
+///
+/// # Errors
+/// Also `WrongContent`, because librdkafka could not consume such a batch. `output` is complete then.
+pub fn decompress_strictly_into(
+    codec: Codec,
+    input: &[u8],
+    max_output: usize,
+    output: &mut Vec<u8>,
+) -> Result<(), CompressionError> {
     output.clear();
     match codec {
         Codec::None => {
@@ -193,7 +214,7 @@ pub fn decompress_of_magic_0_into(
         return decompress_into(codec, input, max_output, output);
     }
     output.clear();
-    lz4_of_magic_0::unlz4(input, max_output, output)
+    ignore_wrong_content(lz4_header::unlz4_of_magic_0(input, max_output, output))
 }
 
 /// As [`compress`] at the default level for the inside of a message set of magic 0: lz4 frames get the header checksum
@@ -204,7 +225,7 @@ pub fn decompress_of_magic_0_into(
 pub fn compress_for_magic_0(codec: Codec, input: &[u8]) -> Result<Vec<u8>, CompressionError> {
     let mut output = compress(codec, Level::DEFAULT, input)?;
     if codec == Codec::Lz4 {
-        lz4_of_magic_0::break_header_checksum(&mut output);
+        lz4_header::break_header_checksum(&mut output);
     }
     Ok(output)
 }
@@ -306,6 +327,23 @@ fn unlz4(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), Co
 
 /// Decompress a frame that comes in two pieces, the first of which holds its header.
 fn read_lz4_frame(header: &[u8], rest: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
+    let result = decode_lz4_frame(header, rest, max_output, output);
+    if let Err(CompressionError::Corrupt { .. }) = result
+        && let Some((lenient, blocks)) = lz4_header::without_content_checks(header)
+    {
+        output.clear();
+        decode_lz4_frame(&lenient, blocks.chain(rest), max_output, output)?;
+        return Err(CompressionError::WrongContent);
+    }
+    result
+}
+
+fn decode_lz4_frame(
+    header: &[u8],
+    rest: impl Read,
+    max_output: usize,
+    output: &mut Vec<u8>,
+) -> Result<(), CompressionError> {
     let codec = Codec::Lz4;
     let broken = |reason: &str| CompressionError::Corrupt { codec, reason: reason.to_owned() };
     if !header.starts_with(&LZ4_MAGIC) {

@@ -413,7 +413,7 @@ fn with_decompressed<T>(
     then: impl Fn(&[u8]) -> Result<T, ValidationError>,
 ) -> Result<T, ValidationError> {
     with_scratch(config, |bytes_max, scratch| {
-        let decompressed = compression::decompress_into(codec, batch.record_bytes(), bytes_max, scratch);
+        let decompressed = compression::decompress_strictly_into(codec, batch.record_bytes(), bytes_max, scratch);
         // Also after a failure: the size of a record stands before it, so the rest need not be decompressed.
         RecordTooLarge::check_records(scratch, batch.header().records_count, config.record_bytes_max)?;
         match decompressed {

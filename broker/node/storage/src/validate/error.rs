@@ -78,7 +78,8 @@ pub enum ValidationError {
         /// The id.
         id: u8,
     },
-    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: broken or truncated compressed data.
+    /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: broken or truncated compressed data. 2 CORRUPT_MESSAGE for an lz4 frame with a wrong
+    /// content checksum, which Kafka accepts.
     #[error(transparent)]
     Undecodable(CompressionError),
     /// 10 MESSAGE_TOO_LARGE: nobody configures this bound, but the Java producer splits its batch at this code.
@@ -177,6 +178,7 @@ impl ValidationError {
             ValidationError::MalformedFirstBatch(_)
             | ValidationError::CorruptBatch(_)
             | ValidationError::WrongCrc { .. }
+            | ValidationError::Undecodable(CompressionError::WrongContent)
             | ValidationError::OffsetsOutOfOrder { .. } => 2,
             ValidationError::TooLarge { .. } | ValidationError::DecompressedTooLarge { .. } => 10,
             ValidationError::LargerThanSegment { .. } => 18,

@@ -1,5 +1,6 @@
-//! lz4 as message sets of magic 0 have it: the frame header's checksum also covers the frame's magic number.
+//! Rewrites the header of an lz4 frame where Kafka's reader accepts more than the library does.
 //!
+//! In message sets of magic 0, the header's checksum also covers the frame's magic number.
 //! The first Kafka clients computed it so, and readers of magic 0 have to take it as it is ever since: such frames are
 //! read whatever checksum they carry and written with the wrong one. From magic 1 on the checksum is lz4's own.
 //! Source: `Lz4BlockOutputStream.writeHeader`, `Lz4BlockInputStream.readHeader`, KAFKA-3160.
@@ -10,14 +11,14 @@ use super::{CompressionError, LZ4_MAGIC, read_lz4_frame};
 const FLAGS_AT: usize = 4;
 const CONTENT_SIZE_AT: usize = 6;
 const CONTENT_SIZE_BYTES: usize = 8;
+const FLAG_CONTENT_CHECKSUM: u8 = 1 << 2;
 const FLAG_CONTENT_SIZE: u8 = 1 << 3;
 /// Magic number, flags, block descriptor, content size, checksum.
 const HEADER_BYTES_MAX: usize = CONTENT_SIZE_AT + CONTENT_SIZE_BYTES + 1;
 
 /// Decompress a frame without regard to its header's checksum.
-pub(super) fn unlz4(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
-    let has_content_size = input.get(FLAGS_AT).is_some_and(|flags| flags & FLAG_CONTENT_SIZE != 0);
-    let checksum_at = if has_content_size { CONTENT_SIZE_AT + CONTENT_SIZE_BYTES } else { CONTENT_SIZE_AT };
+pub(super) fn unlz4_of_magic_0(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), CompressionError> {
+    let checksum_at = checksum_at(input);
     let mut header = [0; HEADER_BYTES_MAX];
     let (Some(declared), Some(header), Some(blocks)) =
         (input.get(..checksum_at), header.get_mut(..=checksum_at), input.get(checksum_at + 1..))
@@ -28,6 +29,21 @@ pub(super) fn unlz4(input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Re
     copy.copy_from_slice(declared);
     checksum[0] = header_checksum(copy.get(FLAGS_AT..).unwrap_or_default());
     read_lz4_frame(header, blocks, max_output, output)
+}
+
+/// If `frame` has a valid header that declares its content's checksum or size: a header that does not, and the rest of `frame`.
+pub(super) fn without_content_checks(frame: &[u8]) -> Option<([u8; CONTENT_SIZE_AT + 1], &[u8])> {
+    let (declared, [checksum, blocks @ ..]) = frame.split_at_checked(checksum_at(frame))? else { return None };
+    let mut header = *frame.first_chunk::<{ CONTENT_SIZE_AT + 1 }>()?;
+    header[FLAGS_AT] &= !(FLAG_CONTENT_CHECKSUM | FLAG_CONTENT_SIZE);
+    header[CONTENT_SIZE_AT] = header_checksum(&header[FLAGS_AT..CONTENT_SIZE_AT]);
+    let is_valid = *checksum == header_checksum(&declared[FLAGS_AT..]);
+    (is_valid && header[FLAGS_AT] != declared[FLAGS_AT]).then_some((header, blocks))
+}
+
+fn checksum_at(frame: &[u8]) -> usize {
+    let has_content_size = frame.get(FLAGS_AT).is_some_and(|flags| flags & FLAG_CONTENT_SIZE != 0);
+    if has_content_size { CONTENT_SIZE_AT + CONTENT_SIZE_BYTES } else { CONTENT_SIZE_AT }
 }
 
 /// Give the header of `frame`, which has no content size, the checksum that readers of magic 0 expect.
