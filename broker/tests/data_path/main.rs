@@ -62,6 +62,27 @@ fn open_logs_forget_their_producers_by_a_new_expiration_time() {
     until("the producer is forgotten", || (client.produce("t", 0, records(5)) == (0, 1)).then_some(()));
 }
 
+/// On a file system that ignores case, `Orders` took the directory of `orders`. A link gives one directory both names here.
+#[test]
+fn a_new_topic_leaves_the_directory_of_a_live_topic_alone() {
+    let node = Node::new(1);
+    let mut broker = node.start();
+    let mut client = broker.connect();
+    client.create_topic("orders", 1, &[]);
+    std::os::unix::fs::symlink("orders-0", node.log_dirs[0].join("Orders-0")).unwrap();
+    client.create_topic("Orders", 1, &[]);
+
+    for offset in 0..2 {
+        let mut client = broker.connect();
+        assert_ne!(client.produce("Orders", 0, batch(10)).0, 0);
+        assert_eq!(client.produce("orders", 0, batch(10)), (0, offset));
+        broker.process.until_printed("Orders-0 stays offline: its directory belongs to the topic orders.");
+        broker.end("TERM");
+        broker = node.start();
+    }
+    assert!(node.directories("Orders-0.").is_empty() && node.directories("orders-0.").is_empty());
+}
+
 /// A crash between the record that deletes a topic and the renaming of its directories left them on disk, and a topic
 /// of the same name could never be used again: its log found another topic's id in the way and stayed offline.
 #[test]

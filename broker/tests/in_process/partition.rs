@@ -71,7 +71,7 @@ impl Fixture {
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(NOW));
         let env = Env { clock: Arc::clone(&clock), disk_threads: Arc::new(InlineThreads), seed: 0 };
         let directories = Directories::new(vec![found], path, 1, &env).unwrap();
-        let log = directories.open_log(0, load(flush_messages)).unwrap();
+        let log = directories.open_log(0, load(flush_messages), &Default::default()).unwrap();
         let host = Host::new(LOCAL, 1, directories.shared(), clock, Arc::default());
         let settings = Settings { min_in_sync_replicas: 1, flush_messages, replica_lag_time_max_ms: i64::MAX };
         let partition = Partition::new(&host, Uuid::from_u128(1), 0, log, settings);

@@ -250,6 +250,9 @@ pub enum StorageError {
     /// Another topic's directory.
     #[error(transparent)]
     InconsistentTopicId(#[from] InconsistentTopicId),
+    /// The directory of another topic that still exists.
+    #[error("its directory belongs to the topic {0}. If the file system ignores case, delete one of the two topics")]
+    DirectoryInUse(String),
     /// An offset outside the log.
     #[error(transparent)]
     OffsetOutOfRange(#[from] OffsetOutOfRange),

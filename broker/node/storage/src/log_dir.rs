@@ -257,12 +257,20 @@ impl LogDir {
         for entry in listing.iter().filter(|entry| entry.is_dir) {
             let Some((topic_partition, kind)) = partition_dir::parse_dir_name(&entry.name) else { continue };
             let path = self.path.join(&entry.name);
-            let metadata = self.read(&format!("{}/{PARTITION_METADATA}", entry.name))?;
-            let topic_id = metadata.and_then(|bytes| checkpoint::decode_partition_metadata(&bytes).ok());
+            let topic_id = self.topic_id_in(&entry.name)?;
             let unique = partition_dir::unique_of(&entry.name);
             partitions.push(PartitionDir { path, topic_partition, topic_id, kind, unique });
         }
         Ok(partitions)
+    }
+
+    /// The topic id in the directory with this name, if there is one.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn topic_id_in(&self, dir_name: &str) -> Result<Option<Uuid>, DiskError> {
+        let metadata = self.read(&format!("{dir_name}/{PARTITION_METADATA}"))?;
+        Ok(metadata.and_then(|bytes| checkpoint::decode_partition_metadata(&bytes).ok()))
     }
 
     /// Where a partition's directory is, or would be.

@@ -332,7 +332,11 @@ impl Shared {
                 }
                 Err(StorageError::Disk(error)) => return Err(error.into()),
                 Err(StorageError::Corrupt(damage)) => return Err(ReadError::Corrupt(damage).into()),
-                Err(StorageError::InconsistentTopicId(_) | StorageError::OffsetOutOfRange(_)) => {
+                Err(
+                    StorageError::InconsistentTopicId(_)
+                    | StorageError::DirectoryInUse(_)
+                    | StorageError::OffsetOutOfRange(_),
+                ) => {
                     unreachable!("a replacement names no topic and no offset")
                 }
             }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use milena_metadata::MetadataImage;
 use milena_metrics::verification::Trouble;
 use milena_protocol::{Offset, TopicPartition};
 use milena_storage::disk::Space;
@@ -421,11 +422,11 @@ impl Directories {
     }
 
     /// Opens a log that lies there.
-    pub fn open_log(&self, log_dir: usize, load: LoadLog) -> Result<OpenedLog, StorageError> {
+    pub fn open_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
         let checkpointed =
             self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::HighWatermark, &load.topic_partition));
         let name = load.topic_partition.clone();
-        let log = self.open_with(log_dir, load, LogDir::load_one).inspect_err(|error| {
+        let log = self.open_with(log_dir, load, image, LogDir::load_one).inspect_err(|error| {
             self.all[log_dir].unopened.lock().insert(name.clone());
             self.on_open_failure(log_dir, error);
         })?;
@@ -434,29 +435,32 @@ impl Directories {
     }
 
     /// Creates a log: whatever the checkpoints say of an earlier one of that name, it begins anew.
-    pub fn create_log(&self, log_dir: usize, load: LoadLog) -> Result<OpenedLog, StorageError> {
-        let log = self.open_with(log_dir, load, LogDir::create_one);
+    pub fn create_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
+        let log = self.open_with(log_dir, load, image, LogDir::create_one);
         let log = log.inspect_err(|error| self.on_open_failure(log_dir, error))?;
         Ok(OpenedLog { log, high_watermark: 0 })
     }
 
     /// An empty copy of a partition that moves there; `None` if it cannot be made, which is logged.
-    pub fn begin_move(&self, log_dir: usize, name: &TopicPartition, topic_id: Uuid, unique: Uuid) -> Option<FutureLog> {
-        let begin = |dir: &LogDir| {
-            let in_the_way = dir.partition_path(name);
-            if dir.disk().metadata(&in_the_way).is_ok() {
-                dir.set_aside(name, Uuid::from_u128(rand::random()))?;
-                self.all[log_dir].note_aside();
+    pub fn begin_move(
+        &self,
+        log_dir: usize,
+        partition: &Partition,
+        unique: Uuid,
+        image: &MetadataImage,
+    ) -> Option<FutureLog> {
+        let name = &partition.topic_partition;
+        let begin = |dir: &LogDir| -> Result<_, StorageError> {
+            if dir.disk().metadata(&dir.partition_path(name)).is_ok() {
+                self.free_name((log_dir, dir), name, image)?;
             }
-            dir.begin_move(name, Some(topic_id), unique)
+            Ok(dir.begin_move(name, Some(partition.topic_id), unique)?)
         };
         let begun = self.with(log_dir, begin)?;
         let log = begun.inspect_err(|error| {
             let path = self.path(log_dir).display();
             tracing::error!(target: "kafka.log.LogManager", "{name} cannot move to {path}: {error}");
-            if error.is_device_failure() {
-                self.fail(log_dir, error);
-            }
+            self.on_open_failure(log_dir, error);
         });
         log.ok()
     }
@@ -483,14 +487,19 @@ impl Directories {
     }
 
     /// A crash may have kept a deleted topic's directory from going: it makes room for a new topic of the same name.
-    fn open_with(&self, log_dir: usize, load: LoadLog, open: OpenIn) -> Result<Log, StorageError> {
+    fn open_with(
+        &self,
+        log_dir: usize,
+        load: LoadLog,
+        image: &MetadataImage,
+        open: OpenIn,
+    ) -> Result<Log, StorageError> {
         let guard = self.all[log_dir].dir.read();
         let dir = guard.as_ref().ok_or(StorageError::Offline)?;
         let name = load.topic_partition.clone();
         let (log, report) = match open(dir, load.clone()) {
             Err(StorageError::InconsistentTopicId(error)) => {
-                let aside = dir.set_aside(&name, Uuid::from_u128(rand::random()))?;
-                self.all[log_dir].note_aside();
+                let aside = self.free_name((log_dir, dir), &name, image)?;
                 tracing::warn!(
                     target: "kafka.log.LogManager",
                     "{name} in {}: {error}; that directory is now {}", self.path(log_dir).display(), aside.display()

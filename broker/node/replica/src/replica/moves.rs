@@ -173,7 +173,7 @@ impl Replicas {
     }
 
     fn begin_move(&self, partition: Arc<Partition>, target: usize, unique: Uuid) -> Option<()> {
-        let future = self.directories.begin_move(target, &partition.topic_partition, partition.topic_id, unique)?;
+        let future = self.directories.begin_move(target, &partition, unique, &self.host.newest_image())?;
         tracing::info!(
             target: "kafka.server.ReplicaManager",
             "{} moves from {} to {}", partition.topic_partition,

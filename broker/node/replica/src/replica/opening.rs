@@ -1,6 +1,6 @@
 //! Opens and creates the logs of partitions: at a start, for new replicas, and again when a full disk has room.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::HashMap;
@@ -22,7 +22,7 @@ impl Replicas {
         let image = self.image();
         self.directories.begin();
         let found = self.find_logs(&image);
-        let work = self.places(&image, &found);
+        let mut work = self.places(&image, &found);
         let outdated = self.outdated(&work);
         let configs: BTreeMap<Uuid, Arc<LogConfig>> =
             image.topics.iter().map(|topic| (topic.id, self.settings.log_config(&image, &topic.name))).collect();
@@ -34,6 +34,7 @@ impl Replicas {
                 opened.lock().extend(found);
             }
         };
+        let namesakes: Vec<_> = work.iter_mut().map(|(log_dir, all)| (*log_dir, take_namesakes(all))).collect();
         let parts = work.iter().flat_map(|(log_dir, partitions)| {
             let threads = self.directories.recovery_threads().min(partitions.len()).max(1);
             partitions.chunks(partitions.len().div_ceil(threads)).map(move |part| (*log_dir, part))
@@ -44,6 +45,10 @@ impl Replicas {
                 move || open(log_dir, part)
             })
         }));
+        for (log_dir, partitions) in namesakes {
+            open(log_dir, &partitions);
+        }
+
         let opened = opened.into_inner();
         in_parallel(&opened, |partition| {
             let registration = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
@@ -123,7 +128,8 @@ impl Replicas {
         now: Timestamp,
     ) -> Option<Arc<Partition>> {
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
-        if self.leaving.lock().contains(&name) {
+        // The file system may ignore case.
+        if self.leaving.lock().iter().any(|old| old.partition == index && old.topic.eq_ignore_ascii_case(&name.topic)) {
             self.waiting_for_room.lock().insert((topic.id, index), None);
             return None;
         }
@@ -229,7 +235,7 @@ impl Replicas {
         let mut opened = match opening {
             Opening::Existing => {
                 let stored = self.directories.recovery_point(log_dir, &topic_partition);
-                let opened = self.directories.open_log(log_dir, load)?;
+                let opened = self.directories.open_log(log_dir, load, image)?;
                 let end = opened.log.log_end_offset();
                 if end < stored {
                     tracing::error!(
@@ -240,7 +246,7 @@ impl Replicas {
                 }
                 opened
             }
-            Opening::New => self.directories.create_log(log_dir, load)?,
+            Opening::New => self.directories.create_log(log_dir, load, image)?,
         };
         // Known damage belongs to an earlier log of this replica.
         self.host.damage.forget((topic.id, index));
@@ -250,4 +256,13 @@ impl Replicas {
         let replication = self.replication(image, &topic.name, config);
         Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
     }
+}
+
+/// Takes out the new logs whose names differ from another log's only in case. Two threads could both claim their directory.
+fn take_namesakes(logs: &mut Vec<Place>) -> Vec<Place> {
+    let name =
+        |(topic, index, _): &Place| TopicPartition { topic: topic.name.to_lowercase().into(), partition: *index };
+    let mut taken = BTreeSet::new();
+    taken.extend(logs.iter().filter(|(.., opening)| *opening == Opening::Existing).map(name));
+    logs.extract_if(.., |log| log.2 == Opening::New && !taken.insert(name(log))).collect()
 }

@@ -1,12 +1,14 @@
 //! Sets logs aside, and counts what lies aside in each log dir.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
+use milena_metadata::MetadataImage;
 use milena_metrics::verification::Trouble;
 use milena_protocol::{Offset, TopicPartition};
-use milena_storage::aside;
 use milena_storage::error::DiskError;
+use milena_storage::{LogDir, StorageError, aside};
 use uuid::Uuid;
 
 use super::{Directories, Directory};
@@ -45,6 +47,27 @@ impl Directories {
         if let Some(Err(error)) = own_from.and_then(note) {
             tracing::warn!(target: "kafka.log.LogManager", "An export of {partition} will take all its records: {error}");
         }
+    }
+
+    /// Sets aside whatever has a partition's name, unless it belongs to another live topic. On a file system that ignores case,
+    /// `Orders-0` names the directory of `orders-0`.
+    pub(super) fn free_name(
+        &self,
+        (log_dir, dir): (usize, &LogDir),
+        partition: &TopicPartition,
+        image: &MetadataImage,
+    ) -> Result<PathBuf, StorageError> {
+        let owner = match dir.topic_id_in(&partition.to_string()) {
+            Err(error) if error.source.kind() == ErrorKind::NotADirectory => None,
+            topic_id => topic_id?.and_then(|topic_id| image.topics.by_id(topic_id)),
+        };
+        if let Some(owner) = owner.filter(|owner| owner.name != partition.topic) {
+            return Err(StorageError::DirectoryInUse(owner.name.to_string()));
+        }
+
+        let aside = dir.set_aside(partition, Uuid::from_u128(rand::random()))?;
+        self.all[log_dir].note_aside();
+        Ok(aside)
     }
 
     /// Renames a directory of a partition to `-stray`, and returns its new path.
