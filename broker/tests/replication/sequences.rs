@@ -100,3 +100,22 @@ fn the_only_replica_answers_as_kafka_after_a_restart() {
     cluster.restart(1);
     assert_eq!([cluster.send_batch(1, 7, 2), cluster.send_batch(1, 8, 5)], [Err(OutOfOrderSequenceNumber), Ok(())]);
 }
+
+/// Kafka with ZooKeeper did this work for a client that does not wait.
+#[test]
+fn a_reassignment_and_an_election_with_a_timeout_of_zero_are_carried_out() {
+    let cluster = Cluster::start();
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+
+    let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(2), BrokerId(1)]));
+    let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(0).with_topics(vec![topic]);
+    let moved: AlterPartitionReassignmentsResponse =
+        cluster.ask(1, ApiKey::AlterPartitionReassignments, 0, &request).unwrap();
+    let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(0);
+    let elected: ElectLeadersResponse = cluster.ask(1, ApiKey::ElectLeaders, 2, &request).unwrap();
+
+    assert_eq!([moved.error_code, elected.error_code], [ResponseError::RequestTimedOut.code(); 2]);
+    until("the new preferred replica leads", || (cluster.partition()?.leader_id == 2).then_some(()));
+}

@@ -6,6 +6,7 @@
 
 mod definitions;
 mod inherit;
+mod removed;
 mod tiering;
 mod validate;
 
@@ -17,6 +18,7 @@ pub use definitions::{
     INTERNAL_SEGMENT_BYTES, Synonym, TOPIC_CONFIGS, Unit, definition, predecessor, server_default, synonyms,
 };
 pub use inherit::{EffectiveConfig, ResolvedConfig, describe, effective, own_value, resolve};
+pub use removed::removed_definition;
 pub(crate) use tiering::validate_tiering;
 pub use validate::validate;
 

@@ -14,6 +14,7 @@ use milena_metadata::image::{
 use milena_metadata::record::{
     AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
 };
+use milena_metadata::topic_config::removed_definition;
 use milena_metadata::{ConfigResourceType, MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
 
 use crate::kraft::KraftLog;
@@ -25,9 +26,6 @@ pub use report::report;
 
 /// The lowest `metadata.version` that only Kafka 4 runs.
 const KAFKA_4: i16 = 22;
-/// Kafka 4 ignores these topic configs, which may still be in its log.
-pub(crate) const REMOVED_IN_KAFKA_4: [&str; 3] =
-    ["message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"];
 
 const TIMESTAMP_DIFFERENCE: &str = "log.message.timestamp.difference.max.ms";
 
@@ -48,9 +46,9 @@ pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
     records.retain_mut(|record| {
         match record {
             Record::Config(config) if kafka.features.metadata_version() >= KAFKA_4 => {
-                // Milena would apply this key of brokers, too.
+                // Kafka 4 ignores the removed keys that are still in its log, and Milena would apply them.
                 let is_of_topic = config.resource_type == ConfigResourceType::Topic.id();
-                return !(is_of_topic && REMOVED_IN_KAFKA_4.contains(&&*config.name))
+                return !(is_of_topic && removed_definition(&config.name).is_some())
                     && &*config.name != TIMESTAMP_DIFFERENCE;
             }
             Record::RegisterBroker(broker) if !broker.fenced => await_successor(broker),

@@ -116,8 +116,7 @@ pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics, allowanc
     let missing: BTreeSet<&str> =
         request.names.iter().map(|name| &**name).filter(|name| context.image.topics.by_name(name).is_none()).collect();
     let create = CreateTopicsRequest::default()
-        .with_topics(missing.into_iter().map(|name| described(of_broker, name)).collect())
-        .with_timeout_ms(i32::MAX);
+        .with_topics(missing.into_iter().map(|name| described(of_broker, name)).collect());
     let Decision { records, response } = create_topics::decide(context, CREATE_TOPICS_VERSION, &create, allowance);
     let rows = match response {
         Response::CreateTopics(response) => response.topics,

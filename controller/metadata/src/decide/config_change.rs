@@ -138,7 +138,7 @@ pub(super) fn check(
 }
 
 /// Leaves out the stored entries that stay as they are and that would be refused today. An adopted topic may have keys
-/// that Kafka 4 removed, or values below its limits.
+/// of a vendor, or values below the limits of Kafka 4.
 fn without_outdated(all: ConfigMap, stored: &ConfigMap) -> ConfigMap {
     let is_outdated = |(key, value): &(Arc<str>, Arc<str>)| {
         stored.get(key) == Some(value)

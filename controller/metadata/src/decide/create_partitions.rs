@@ -38,7 +38,7 @@ pub(super) fn decide(context: &Context<'_>, request: &CreatePartitionsRequest, a
         .collect();
     let topics: Vec<_> = request.topics.iter().filter(|topic| !twice.contains(topic.name.as_str())).collect();
     let mut records = Vec::new();
-    match create_all(context, request, &topics, allowance) {
+    match create_all(context, &topics, allowance) {
         Ok((made, rows)) => {
             records = made;
             results.extend(rows);
@@ -55,13 +55,9 @@ pub(super) fn decide(context: &Context<'_>, request: &CreatePartitionsRequest, a
 
 fn create_all(
     context: &Context<'_>,
-    request: &CreatePartitionsRequest,
     topics: &[&CreatePartitionsTopic],
     allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, Vec<CreatePartitionsTopicResult>), ApiError> {
-    if request.timeout_ms <= 0 {
-        return Err(ApiError::without_message(ResponseError::RequestTimedOut));
-    }
     check_partitions_in_all(context, topics)?;
     let mut rng = placement::rng(context.seed);
     let mut records = Vec::new();

@@ -38,7 +38,7 @@ pub(super) fn decide(
     allowance: &mut Allowance,
 ) -> Decision {
     let (topics, refused) = split_refused(&request.topics);
-    let (mut records, mut results) = match create_all(context, request, &topics, allowance) {
+    let (mut records, mut results) = match create_all(context, &topics, allowance) {
         Ok(created) => created,
         Err(error) => (Vec::new(), topics.iter().map(|topic| error_row(&topic.name, &error)).collect()),
     };
@@ -83,13 +83,9 @@ fn split_refused(topics: &[CreatableTopic]) -> (Vec<&CreatableTopic>, Vec<Creata
 
 fn create_all(
     context: &Context<'_>,
-    request: &CreateTopicsRequest,
     topics: &[&CreatableTopic],
     allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, Vec<CreatableTopicResult>), ApiError> {
-    if request.timeout_ms <= 0 {
-        return Err(ApiError::without_message(ResponseError::RequestTimedOut));
-    }
     check_partitions_in_all(context, topics)?;
     let mut rng = placement::rng(context.seed);
     let mut records = Vec::new();

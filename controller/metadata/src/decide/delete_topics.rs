@@ -38,8 +38,6 @@ pub(super) fn decide(
         Some(ResponseError::InvalidRequest)
     } else if disabled {
         Some(ResponseError::TopicDeletionDisabled)
-    } else if request.timeout_ms <= 0 {
-        Some(ResponseError::RequestTimedOut)
     } else {
         None
     };

@@ -57,8 +57,8 @@ pub fn resolve(topic: &ConfigMap, layers: &Layers<'_>) -> Vec<ResolvedConfig> {
 }
 
 fn resolve_one(def: &ConfigDef, topic: &ConfigMap, layers: &Layers<'_>) -> (String, ConfigSource) {
-    if let Some(value) = topic.get(def.name) {
-        return (value.to_string(), ConfigSource::DynamicTopicConfig);
+    if let Some(value) = stored(topic, def.name) {
+        return (value.to_owned(), ConfigSource::DynamicTopicConfig);
     }
     for (source, get) in layers.by_strength() {
         for synonym in synonyms(def.name) {

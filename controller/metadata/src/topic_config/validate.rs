@@ -4,12 +4,14 @@ use crate::config_def::InvalidConfig;
 use crate::image::ConfigMap;
 
 use super::definitions::{DEFINITION_ORDER, definition};
+use super::removed_definition;
 
 /// Checks all keys that a topic would have: names first, then each value in the order of Kafka's definitions, then what
 /// they say together. Where one of a pair is not set, its default counts (not what the broker is configured to).
 pub fn validate(topic: &ConfigMap) -> Result<(), InvalidConfig> {
-    if let Some(unknown) = topic.keys().find(|name| definition(name).is_none()) {
-        return Err(InvalidConfig(format!("Unknown topic config name: {unknown}")));
+    for (name, value) in topic.iter().filter(|(name, _)| definition(name).is_none()) {
+        let unknown = || InvalidConfig(format!("Unknown topic config name: {name}"));
+        removed_definition(name).ok_or_else(unknown)?.parse(value)?;
     }
     for name in DEFINITION_ORDER {
         if let (Some(def), Some(value)) = (definition(name), topic.get(*name)) {

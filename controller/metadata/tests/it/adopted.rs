@@ -84,10 +84,14 @@ fn outdated_configs_of_a_topic_can_stay_or_be_deleted() {
         (("retention.ms", 0, Some("5")), 0),
         // A client of AlterConfigs sends back all that it has read.
         (("message.format.version", 0, Some("2.8")), 0),
-        (("message.format.version", 0, Some("3.0")), 40),
+        (("of.a.vendor", 0, Some("x")), 0),
+        (("of.a.vendor", 0, Some("y")), 40),
+        (("message.format.version", 0, Some("3.0-IV1")), 0),
         (("segment.bytes", 0, Some("2048")), 40),
         (("message.format.version", 1, None), 0),
-        (("message.format.version", 0, Some("2.8")), 40),
+        (("message.format.version", 0, Some("latest")), 40),
+        (("message.downconversion.enable", 0, Some("perhaps")), 40),
+        (("message.timestamp.difference.max.ms", 0, Some("-1")), 40),
     ] {
         assert_eq!(alter(&mut cluster, vec![resource(2, "t", &[change])])[0].0, error_code, "{change:?}");
     }

@@ -173,14 +173,14 @@ fn refuses_more_records_than_one_request_may_make() {
 }
 
 #[test]
-fn a_timeout_that_is_over_creates_nothing() {
+fn a_timeout_of_zero_creates_the_topic() {
     let mut cluster = Cluster::with_brokers(1);
-    let request = request(vec![new_topic("a", 1, 1), new_topic("", 1, 1)]).with_timeout_ms(0);
+    let request = request(vec![new_topic("a", 1, 1)]).with_timeout_ms(0);
     let decision = cluster.run(Operation::CreateTopics { version: 7, request });
     let Response::CreateTopics(response) = decision.response else { panic!("not CreateTopics") };
     let rows: Vec<_> = response.topics.iter().map(outcome).collect();
-    assert_eq!(rows, [("a", 7, None), ("", 7, None)]);
-    assert!(decision.records.is_empty());
+    assert_eq!(rows, [("a", 0, None)]);
+    assert!(cluster.image.topics.by_name("a").is_some());
 }
 
 #[test]

@@ -80,8 +80,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         ("alter", Kind::Users | Kind::Clients | Kind::Ips) => {
             quotas::check_keys(&entities, &changes)?;
             if changes.keys().any(|key| scram::is_mechanism(key)) {
-                let request = scram::request(first.name.as_deref().unwrap_or_default(), &changes)?;
-                scram::alter(&mut client, request).await.map_err(failed)?;
+                for request in scram::requests(first.name.as_deref().unwrap_or_default(), &changes)? {
+                    scram::alter(&mut client, request).await.map_err(failed)?;
+                }
             } else {
                 quotas::check_values(&quotas::of(&mut client, &entities).await.map_err(failed)?, &changes)?;
                 quotas::alter(&mut client, &entities, &changes).await.map_err(failed)?;

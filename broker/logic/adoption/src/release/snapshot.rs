@@ -7,12 +7,14 @@
 use bytes::BytesMut;
 use milena_metadata::image::KRAFT_VERSION;
 use milena_metadata::record::ConfigRecord;
+use milena_metadata::topic_config::{TOPIC_CONFIGS, predecessor, removed_definition};
 use milena_metadata::{ConfigResourceType, MetadataImage, Record};
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::wire::{Encoding, Writer};
 
 use super::leaders::take_leader;
+use super::{KAFKA_4_0, oldest_level};
 use crate::OWN_FEATURES;
 use crate::kraft::{Voter, snapshot_name, voters};
 
@@ -72,6 +74,7 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
             }
             // These lists lack the controller's listener, and Kafka would drop all configs of the broker with them.
             Record::Config(config) if is_from_zookeeper && is_of_listeners(&config) => {}
+            Record::Config(config) if is_removed_key(&config) => records.extend(replace_removed_key(image, config)),
             Record::Partition(mut partition) => {
                 take_leader(image, &mut partition);
                 records.push(Record::Partition(partition));
@@ -80,6 +83,22 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
         }
     }
     records
+}
+
+fn is_removed_key(config: &ConfigRecord) -> bool {
+    config.resource_type == ConfigResourceType::Topic.id() && removed_definition(&config.name).is_some()
+}
+
+/// Kafka 4 gets the successors of a topic key that it has removed. Kafka 3 gets the key, except for `message.format.version`: that
+/// has no effect with KRaft, and may name a release that this Kafka does not know.
+fn replace_removed_key(image: &MetadataImage, config: ConfigRecord) -> Vec<Record> {
+    if oldest_level(image, false) < KAFKA_4_0 && &*config.name != "message.format.version" {
+        return vec![Record::Config(config)];
+    }
+    let stored = image.configs.topic(&config.resource_name);
+    let successors = TOPIC_CONFIGS.iter().filter(|key| predecessor(key.name) == Some(&config.name));
+    let unset = successors.filter(|key| !stored.contains_key(key.name));
+    unset.map(|key| Record::Config(ConfigRecord { name: key.name.into(), ..config.clone() })).collect()
 }
 
 fn is_of_listeners(config: &ConfigRecord) -> bool {

@@ -10,7 +10,6 @@ use serde::Deserialize;
 
 use super::import::{Import, Obstacle, desanitize, json};
 use super::{security, topics};
-use crate::adopt::REMOVED_IN_KAFKA_4;
 
 /// Stands for all brokers, users, client ids or addresses. A user of this name is URL-encoded.
 const DEFAULT: &str = "<default>";
@@ -67,7 +66,7 @@ fn record(entity: &[&str], key: &str, value: &str) -> Result<Record, Obstacle> {
         let (resource_type, resource_name) = (resource_type.id(), name.into());
         Record::Config(ConfigRecord { resource_type, resource_name, name: key.into(), value: Some(value.into()) })
     };
-    let is_topic_key = topic_config::definition(key).is_some() || REMOVED_IN_KAFKA_4.contains(&key);
+    let is_topic_key = topic_config::definition(key).or(topic_config::removed_definition(key)).is_some();
 
     match (entity, ScramMechanism::from_name(key)) {
         (["topics", name], _) if is_topic_key => Ok(config(ConfigResourceType::Topic, name)),

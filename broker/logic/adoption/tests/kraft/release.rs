@@ -262,3 +262,20 @@ fn an_acl_that_an_older_kafka_cannot_list_is_named() {
     assert_says(&warnings(19), &["TwoPhaseCommit: User:ann on payments"]);
     assert_says(&warnings(30), &[]);
 }
+
+#[test]
+fn kafka_gets_only_topic_keys_that_it_knows() {
+    let stored = [
+        config(2, "t", "message.format.version", "3.9"),
+        config(2, "t", "message.timestamp.after.max.ms", "9"),
+        config(2, "t", "message.timestamp.difference.max.ms", "5"),
+    ];
+    for (level, limit) in [(21, "difference"), (22, "before")] {
+        let records = [&[feature("metadata.version", level), topic("t", 7)][..], &stored].concat();
+        let image = MetadataImage::from_records(&records, 1, 1);
+        assert_eq!(check(&image), Default::default());
+        let kafka = released(&image, None).image;
+        let configs: Vec<_> = kafka.configs.topic("t").iter().map(|(key, value)| format!("{key}={value}")).collect();
+        assert_eq!(configs, ["message.timestamp.after.max.ms=9", &format!("message.timestamp.{limit}.max.ms=5")]);
+    }
+}

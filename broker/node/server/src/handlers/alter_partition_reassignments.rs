@@ -9,7 +9,7 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitio
 
 use super::context::Context;
 use super::support::permission::OnCluster;
-use super::support::timeouts::timeout;
+use super::support::timeouts::with_timeout;
 use super::support::wire::text;
 
 pub(super) async fn handle(
@@ -28,8 +28,10 @@ pub(super) async fn handle(
             .with_error_message(message)
             .with_responses(topics.collect());
     }
-    let timeout = timeout(request.timeout_ms).unwrap_or_default();
-    context.node.submit((context.version, request), timeout).await.unwrap_or_else(|error| {
+    let decided = with_timeout(context.api_name(), request.timeout_ms, |_, timeout| {
+        context.node.submit((context.version, request), timeout)
+    });
+    decided.await.unwrap_or_else(|error| {
         AlterPartitionReassignmentsResponse::default()
             .with_error_code(error.code())
             .with_error_message(Some(text(&error.to_string())))

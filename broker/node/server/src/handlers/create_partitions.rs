@@ -10,7 +10,7 @@ use super::context::Context;
 use super::support::permission::OnTopic;
 use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::support::throttling::submit_mutation;
-use super::support::timeouts::timeout;
+use super::support::timeouts::with_timeout;
 use super::support::wire::text;
 use crate::registry_topic::{PROTECTED, REFUSED};
 
@@ -49,8 +49,10 @@ async fn submit(context: &Context<'_>, request: CreatePartitionsRequest) -> Crea
     if request.topics.is_empty() {
         return CreatePartitionsResponse::default();
     }
-    let Some(timeout) = timeout(request.timeout_ms) else { return refused(ResponseError::RequestTimedOut) };
-    submit_mutation(context, (context.version, request.clone()), timeout, |response| response.throttle_time_ms)
-        .await
-        .unwrap_or_else(refused)
+    with_timeout(context.api_name(), request.timeout_ms, |timeout_ms, timeout| {
+        let call = (context.version, request.clone().with_timeout_ms(timeout_ms));
+        submit_mutation(context, call, timeout, |response| response.throttle_time_ms)
+    })
+    .await
+    .unwrap_or_else(refused)
 }

@@ -11,7 +11,7 @@ use super::context::Context;
 use super::support::permission::{OnCluster, OnTopic};
 use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::support::throttling::submit_mutation;
-use super::support::timeouts::timeout;
+use super::support::timeouts::with_timeout;
 use super::support::wire::text;
 use crate::registry_topic::{self, PROTECTED, REFUSED};
 
@@ -67,13 +67,13 @@ async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTo
     if request.topics.is_empty() {
         return CreateTopicsResponse::default();
     }
-    let Some(timeout) = timeout(request.timeout_ms) else {
-        return refused(&request.topics, ResponseError::RequestTimedOut);
-    };
     let topics = request.topics.clone();
-    submit_mutation(context, (context.version, request), timeout, |response| response.throttle_time_ms)
-        .await
-        .unwrap_or_else(|error| refused(&topics, error))
+    with_timeout(context.api_name(), request.timeout_ms, |timeout_ms, timeout| {
+        let call = (context.version, request.with_timeout_ms(timeout_ms));
+        submit_mutation(context, call, timeout, |response| response.throttle_time_ms)
+    })
+    .await
+    .unwrap_or_else(|error| refused(&topics, error))
 }
 
 /// A row without partitions, replicas and configs.

@@ -13,7 +13,7 @@ use super::support::errors::{UNKNOWN_TOPIC, denial_message};
 use super::support::permission::{OnCluster, OnTopic};
 use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::support::throttling::submit_mutation;
-use super::support::timeouts::timeout;
+use super::support::timeouts::with_timeout;
 use super::support::wire::{text, topic_name};
 use crate::registry_topic::{PROTECTED, REFUSED};
 
@@ -92,10 +92,10 @@ async fn submit(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTo
     if request.topics.is_empty() && request.topic_names.is_empty() {
         return DeleteTopicsResponse::default();
     }
-    let Some(timeout) = timeout(request.timeout_ms) else {
-        return refused(ResponseError::RequestTimedOut);
-    };
-    submit_mutation(context, (context.version, request.clone()), timeout, |response| response.throttle_time_ms)
-        .await
-        .unwrap_or_else(refused)
+    with_timeout(context.api_name(), request.timeout_ms, |timeout_ms, timeout| {
+        let call = (context.version, request.clone().with_timeout_ms(timeout_ms));
+        submit_mutation(context, call, timeout, |response| response.throttle_time_ms)
+    })
+    .await
+    .unwrap_or_else(refused)
 }

@@ -128,7 +128,7 @@ fn describe_topic(context: &Context<'_>, image: &MetadataImage, name: &str) -> R
     let own = image.configs.topic(name);
     let mut described = entries(topic_config::describe(own, &layers));
 
-    // An adopted topic may have keys that Kafka 4 removed. Older tools delete only a key that is listed.
+    // A topic may have keys that Kafka 4 removed. Older tools delete only a key that is listed.
     let source = ConfigSource::DynamicTopicConfig;
     for (name, value) in own.iter().filter(|(name, _)| topic_config::definition(name).is_none()) {
         let (name, value) = (name.to_string(), Some(value.to_string()));

@@ -4,10 +4,11 @@
 
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::support::permission::OnCluster;
-use super::support::timeouts::timeout;
+use super::support::timeouts::with_timeout;
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -15,19 +16,21 @@ pub(super) async fn handle(
     alter: OnCluster,
 ) -> ElectLeadersResponse {
     if let Err((code, message)) = alter.require(context) {
-        let row = PartitionResult::default().with_error_code(code).with_error_message(message);
-        let topics = request.topic_partitions.into_iter().flatten().map(|topic| {
-            let rows = topic.partitions.iter().map(|index| row.clone().with_partition_id(*index));
-            ReplicaElectionResult::default().with_topic(topic.topic).with_partition_result(rows.collect())
-        });
-        return refused(context.version, code).with_replica_election_results(topics.collect());
+        return refused(context.version, request, code, message);
     }
-    let timeout = timeout(request.timeout_ms).unwrap_or_default();
-    let decided = context.node.submit((context.version, request), timeout).await;
-    decided.unwrap_or_else(|error| refused(context.version, error.code()))
+    let decided = with_timeout(context.api_name(), request.timeout_ms, |timeout_ms, timeout| {
+        context.node.submit((context.version, request.clone().with_timeout_ms(timeout_ms)), timeout)
+    });
+    decided.await.unwrap_or_else(|error| refused(context.version, request, error.code(), None))
 }
 
 /// Version 0 has no place for an error above the rows.
-fn refused(version: i16, code: i16) -> ElectLeadersResponse {
-    ElectLeadersResponse::default().with_error_code(if version >= 1 { code } else { 0 })
+fn refused(version: i16, request: ElectLeadersRequest, code: i16, message: Option<StrBytes>) -> ElectLeadersResponse {
+    let row = PartitionResult::default().with_error_code(code).with_error_message(message);
+    let topics = request.topic_partitions.into_iter().flatten().map(|topic| {
+        let rows = topic.partitions.iter().map(|index| row.clone().with_partition_id(*index));
+        ReplicaElectionResult::default().with_topic(topic.topic).with_partition_result(rows.collect())
+    });
+    let response = ElectLeadersResponse::default().with_error_code(if version >= 1 { code } else { 0 });
+    response.with_replica_election_results(topics.collect())
 }

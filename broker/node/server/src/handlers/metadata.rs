@@ -3,7 +3,7 @@
 //! Versions 0-13: v1 controller, v4 auto-creation flag, v8 authorized operations, v9 flexible, v10 topic ids, v12 by
 //! id (KIP-516), v13 top-level error. Source: `KafkaApis.handleTopicMetadataRequest`, `KRaftMetadataCache`.
 //!
-//! A topic that the request creates is answered with UNKNOWN_TOPIC_OR_PARTITION, as in Kafka; by the time of that answer it
+//! A topic that the request creates is answered with an error, as in Kafka ([`unready`]). By the time of that answer it
 //! is there, so the client's next request finds it. While a leader that has just gone is being replaced, the answer waits (`departed`).
 
 use std::collections::BTreeSet;
@@ -28,6 +28,8 @@ use milena_metadata::decide::{is_internal, validate_topic_name};
 
 /// Authorized operations that were not asked for.
 const NOT_ASKED: i32 = i32::MIN;
+/// First flexible version.
+const FLEXIBLE: i16 = 9;
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -120,7 +122,7 @@ impl Asked {
                 // Kafka answers what it found first, then what it did not find.
                 let found = names.iter().filter_map(|name| image.topics.by_name(name));
                 let lost = names.iter().filter(|name| image.topics.by_name(name).is_none());
-                found.map(row).chain(lost.map(|name| missing(name))).collect()
+                found.map(row).chain(lost.map(|name| missing(context, name))).collect()
             }
             Self::Ids(ids) => {
                 let find = |id| {
@@ -188,11 +190,20 @@ fn unnamed(error: ResponseError) -> MetadataResponseTopic {
     MetadataResponseTopic::default().with_error_code(error.code()).with_name(None)
 }
 
-fn missing(name: &str) -> MetadataResponseTopic {
-    let error = if validate_topic_name(name).is_ok() {
-        ResponseError::UnknownTopicOrPartition
-    } else {
+/// The error for a topic that has just been created. Kafka with ZooKeeper answered LEADER_NOT_AVAILABLE, and only that makes
+/// kafkajs and ruby-kafka retry. They send no flexible version.
+fn unready(version: i16) -> ResponseError {
+    if version < FLEXIBLE { ResponseError::LeaderNotAvailable } else { ResponseError::UnknownTopicOrPartition }
+}
+
+/// The row of a topic that did not exist when the request arrived.
+fn missing(context: &Context<'_>, name: &str) -> MetadataResponseTopic {
+    let error = if validate_topic_name(name).is_err() {
         ResponseError::InvalidTopicException
+    } else if context.node.image().topics.by_name(name).is_some() {
+        unready(context.version)
+    } else {
+        ResponseError::UnknownTopicOrPartition
     };
     MetadataResponseTopic::default()
         .with_error_code(error.code())

@@ -20,15 +20,15 @@ pub(super) fn is_mechanism(key: &str) -> bool {
     ScramMechanism::from_name(key).is_some()
 }
 
-/// The request for these changes of a user's credentials.
-pub(super) fn request(user: &str, changes: &Changes) -> Result<AlterUserScramCredentialsRequest, End> {
+/// The requests for these changes of a user's credentials. A broker accepts only one change of a user in each.
+pub(super) fn requests(user: &str, changes: &Changes) -> Result<Vec<AlterUserScramCredentialsRequest>, End> {
     if user.is_empty() {
         return Err(End::failed(
             "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using \
              --bootstrap-server.",
         ));
     }
-    let mut request = AlterUserScramCredentialsRequest::default();
+    let mut requests = Vec::new();
     for (key, value) in changes {
         let Some(mechanism) = ScramMechanism::from_name(key) else {
             return Err(End::failed(
@@ -36,14 +36,18 @@ pub(super) fn request(user: &str, changes: &Changes) -> Result<AlterUserScramCre
                  --bootstrap-server.",
             ));
         };
+        let mut request = AlterUserScramCredentialsRequest::default();
         if let Some(value) = value {
             request.upsertions.push(upsertion(mechanism, value)?.with_name(text(user)));
         } else {
             let deletion = ScramCredentialDeletion::default().with_mechanism(mechanism.id());
             request.deletions.push(deletion.with_name(text(user)));
         }
+        requests.push(request);
     }
-    Ok(request)
+    // If a new credential is refused, the user keeps the old one.
+    requests.sort_by_key(|request| request.upsertions.is_empty());
+    Ok(requests)
 }
 
 fn upsertion(mechanism: ScramMechanism, value: &str) -> Result<ScramCredentialUpsertion, End> {

@@ -2,10 +2,36 @@
 
 use std::time::Duration;
 
-/// A request's timeout; `None` if it is zero or negative: Kafka then answers REQUEST_TIMED_OUT and does nothing.
+use kafka_protocol::ResponseError;
+
+use super::outcome::HasOutcome;
+
+/// A request's timeout; `None` if it is zero or negative.
 pub(crate) fn timeout(timeout_ms: i32) -> Option<Duration> {
     (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms as u64))
 }
 
 /// For requests without a timeout field: the default of `request.timeout.ms`.
 pub(crate) const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs `work` with a request's timeout, which it gets in milliseconds and as a duration.
+///
+/// A timeout of zero or less means that the client does not wait for the result. The work is done, as in Kafka with ZooKeeper, and
+/// the response is REQUEST_TIMED_OUT, as in every Kafka. librdkafka reports that as a success, so a failure is logged.
+pub(crate) async fn with_timeout<R: HasOutcome, F: Future<Output = Result<R, ResponseError>>>(
+    api: &str,
+    timeout_ms: i32,
+    work: impl FnOnce(i32, Duration) -> F,
+) -> Result<R, ResponseError> {
+    if let Some(timeout) = timeout(timeout_ms) {
+        return work(timeout_ms, timeout).await;
+    }
+
+    let result = work(ADMIN_TIMEOUT.as_millis() as i32, ADMIN_TIMEOUT).await;
+    let first_error = |response: R| response.outcome().errors.first().map(|(code, _)| *code);
+    if let Some(code) = result.map_or_else(|error| Some(error.code()), first_error) {
+        let error = milena_protocol::errors::name(code);
+        tracing::info!(target: "kafka.server.KafkaApis", "{api} failed with {error}. Its client set no timeout, and is not told");
+    }
+    Err(ResponseError::RequestTimedOut)
+}
