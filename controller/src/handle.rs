@@ -264,7 +264,7 @@ impl Controller {
     pub async fn ask<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
         let Call { operation, reply } = call.into();
         let (answer, receiver) = oneshot::channel();
-        let request = Request { operation, deadline, answer, forwarded: false };
+        let request = Request { operation, deadline, answer, forwarded: false, sent_after: None };
         let answered = async {
             self.inner.requests.send(request).await.map_err(|_| SubmitError::Stopped)?;
             receiver.await.map_err(|_| SubmitError::Stopped)?

@@ -45,7 +45,9 @@ impl Leader {
             let leader = self.node.watch().leader();
             let left = deadline.saturating_duration_since(Instant::now());
             let answer = match leader {
-                Some(leader) if leader == self.node.member() => Some(self.answers.answer(request.clone()).await),
+                Some(leader) if leader == self.node.member() => {
+                    Some(self.answers.answer(request.clone(), Instant::now()).await)
+                }
                 Some(leader) => tokio::select! {
                     biased;
                     called = self.pool.call(leader, request, left + GRACE) => match called {

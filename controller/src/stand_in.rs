@@ -182,7 +182,7 @@ impl Answering for StandIn {
         false
     }
 
-    async fn answer(&self, request: Request) -> Answer {
+    async fn answer(&self, request: Request, _: tokio::time::Instant) -> Answer {
         match request {
             Request::Append { vote, previous, entries, .. } => {
                 let fits = self.follow(vote, previous, entries.last().map(|entry| entry.id));

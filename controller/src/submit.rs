@@ -55,6 +55,8 @@ pub(crate) struct Request {
     pub(crate) answer: Answer,
     /// Another node sent it here: it goes no further.
     pub(crate) forwarded: bool,
+    /// The earliest time at which another node can have sent it.
+    pub(crate) sent_after: Option<Instant>,
 }
 
 impl Request {

@@ -204,8 +204,13 @@ mod tests {
             let request = BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(0);
             Operation::BrokerHeartbeat { version: 1, request }
         };
-        let request =
-            |operation| Request { operation, deadline: Instant::now(), answer: oneshot::channel().0, forwarded: true };
+        let request = |operation| Request {
+            operation,
+            deadline: Instant::now(),
+            answer: oneshot::channel().0,
+            forwarded: true,
+            sent_after: None,
+        };
         let deciding = Deciding {
             applied: Arc::new(MetadataImage::from_records(&[1, 2, 3].map(registration), 3, 1)),
             term: 1,

@@ -3,6 +3,7 @@
 mod balance;
 mod batch;
 mod forward;
+mod late_copies;
 mod sessions;
 mod spread;
 mod token_sweep;

@@ -38,6 +38,7 @@ use crate::{
         balance::Balance,
         batch::{Deciding, awaits_fencing, is_small},
         forward::Forwarder,
+        late_copies::LateCopies,
         sessions::Sessions,
         spread::Spread,
         token_sweep::next_sweep,
@@ -85,6 +86,7 @@ pub(crate) struct Writer {
     forwarder: Forwarder,
     spread: Spread,
     newest: Newest,
+    late_copies: LateCopies,
     /// When another node was last asked to lead because this one's disk is full.
     gave_way: Option<Instant>,
 }
@@ -103,6 +105,7 @@ impl Writer {
             forwarder: Forwarder::new(node.clone(), Arc::clone(&pool), again),
             spread: Spread::new(pool, Arc::clone(&published)),
             newest: Newest::default(),
+            late_copies: LateCopies::new(Instant::now()),
             gave_way: None,
             peers,
             node,
@@ -165,6 +168,7 @@ impl Writer {
 
     /// Decides as the leader of `term` until that ends; `false` when there will be no more requests.
     async fn lead(&mut self, term: u64) -> bool {
+        self.late_copies = LateCopies::new(Instant::now());
         let mut watch = self.node.watch();
         let image = self.published.image();
         let mut records = Vec::new();
@@ -293,7 +297,7 @@ impl Writer {
     fn ask_itself(&mut self, operation: Operation) {
         let (answer, _) = oneshot::channel();
         let deadline = Instant::now() + OWN_TIMEOUT;
-        self.waiting.push_back(Request { operation, deadline, answer, forwarded: true });
+        self.waiting.push_back(Request { operation, deadline, answer, forwarded: true, sent_after: None });
     }
 
     /// Raises `kraft.version` if a request that waits wants that: the quorum keeps it, not the metadata. Returns the reason if it cannot be.
@@ -432,6 +436,9 @@ impl Writer {
                     SubmitError::OutcomeUnknown
                 }
                 operation if is_short_of_room && makes_metadata_larger(operation) => SubmitError::DiskFull,
+                operation if !self.late_copies.admit(operation, request.sent_after, now) => {
+                    SubmitError::NotController { leader: None }
+                }
                 _ => {
                     due.push_back(request);
                     continue;

@@ -144,7 +144,7 @@ impl Answering for Exchange {
         false
     }
 
-    async fn answer(&self, request: Request) -> Answer {
+    async fn answer(&self, request: Request, _: tokio::time::Instant) -> Answer {
         match request {
             Request::Move(note) => {
                 let Some(note) = Note::decode(&note) else { return Answer::Refused("a note cannot be read".into()) };

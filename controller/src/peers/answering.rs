@@ -44,8 +44,8 @@ pub(crate) trait Answering: Send + Sync + 'static {
     fn standing(&self) -> Standing;
     /// Whether this node leads, and a majority confirms that now.
     fn confirms_leadership(&self) -> impl Future<Output = bool> + Send;
-    /// Answers one request.
-    fn answer(&self, request: Request) -> impl Future<Output = Answer> + Send;
+    /// Answers one request, which cannot have been sent before `sent_after`.
+    fn answer(&self, request: Request, sent_after: Instant) -> impl Future<Output = Answer> + Send;
 }
 
 /// A socket, and who gets in there.
@@ -231,7 +231,7 @@ async fn answer_requests(
     hello: &Hello,
     answering: &impl Answering,
 ) -> io::Result<Option<PeerStream>> {
-    let said = hello.as_welcome();
+    let (said, mut answered_at) = (hello.as_welcome(), Instant::now());
     while let Some(message) = next_message(&mut stream, peers, &said).await? {
         if !peers.talks_to(&said) || caller.refusal(peers).is_some() {
             // An older copy or release, or its ACL was removed. It hears why when it connects again.
@@ -244,7 +244,7 @@ async fn answer_requests(
             // This node is behind, or it was restored and did not lead at the greeting. The next greeting tells which.
             return Ok(None);
         }
-        let Some(answer) = answer_message(request, answering).await else { return Ok(Some(stream)) };
+        let Some(answer) = answer_message(request, &mut answered_at, answering).await else { return Ok(Some(stream)) };
         stream.send(&answer.encode()).await?;
     }
     Ok(None)
@@ -268,13 +268,21 @@ pub(super) async fn next_message(
 }
 
 /// The answer to a message, which may be unknown; `None` if the sender wants to turn the connection round.
-pub(super) async fn answer_message(request: Option<Request>, answering: &impl Answering) -> Option<Answer> {
-    match request {
+///
+/// A node awaits each answer, so it has sent this message after `answered_at`, the time of the connection's last answer.
+pub(super) async fn answer_message(
+    request: Option<Request>,
+    answered_at: &mut Instant,
+    answering: &impl Answering,
+) -> Option<Answer> {
+    let answer = match request {
         Some(Request::Reverse) => None,
-        Some(request) => Some(answering.answer(request).await),
+        Some(request) => Some(answering.answer(request, *answered_at).await),
         // A closed connection would look like the end of this process.
         None => Some(Answer::Refused("its release does not know this message".to_owned())),
-    }
+    };
+    *answered_at = Instant::now();
+    answer
 }
 
 /// Why the caller is not talked to.

@@ -169,14 +169,16 @@ async fn answer_all(
     peers: Arc<Peers>,
     answering: Arc<impl Answering>,
 ) {
-    let mut on_use = Some(on_use);
+    let (mut on_use, mut answered_at) = (Some(on_use), Instant::now());
     let answered = async {
         while let Some(message) = next_message(&mut stream, &peers, &controller).await?
             && peers.talks_to(&controller)
         {
             // The next connection may be open already.
             let _ = on_use.take().map(|on_use| on_use.send(()));
-            let Some(answer) = answer_message(Request::decode(message), &*answering).await else { break };
+            let Some(answer) = answer_message(Request::decode(message), &mut answered_at, &*answering).await else {
+                break;
+            };
             stream.send(&answer.encode()).await?;
         }
         io::Result::Ok(())

@@ -80,14 +80,14 @@ impl Answers {
         Some(Answer::Running { founder, is_adopted: image.adopted.is_some(), leads: self.confirms_leadership().await })
     }
 
-    async fn submit(&self, operation: operation::Encoded, timeout_ms: u32) -> Answer {
+    async fn submit(&self, operation: operation::Encoded, timeout_ms: u32, sent_after: Instant) -> Answer {
         let operation: Operation = match operation::decode(operation.0) {
             Ok(operation) => operation,
             Err(error) => return Answer::Refused(error.to_string()),
         };
         let (answer, receiver) = oneshot::channel();
         let deadline = Instant::now() + Duration::from_millis(u64::from(timeout_ms));
-        let submission = Submission { operation, deadline, answer, forwarded: true };
+        let submission = Submission { operation, deadline, answer, forwarded: true, sent_after: Some(sent_after) };
         let answered = async {
             let queue = self.submissions.upgrade().ok_or(SubmitError::Stopped)?;
             queue.send(submission).await.map_err(|_| SubmitError::Stopped)?;
@@ -111,7 +111,7 @@ impl Answering for Answers {
         node.confirms_leadership().await
     }
 
-    async fn answer(&self, request: Request) -> Answer {
+    async fn answer(&self, request: Request, sent_after: Instant) -> Answer {
         if matches!(request, Request::Move(_))
             && let Some(answer) = self.running().await
         {
@@ -184,7 +184,7 @@ impl Answering for Answers {
                 accepted.map_or_else(refused, |accepted| Answer::TransferLeader { accepted: accepted.is_ok() })
             }
             Request::Join { member, role } => node.admit(member, role).await,
-            Request::Submit { operation, timeout_ms } => self.submit(operation, timeout_ms).await,
+            Request::Submit { operation, timeout_ms } => self.submit(operation, timeout_ms, sent_after).await,
             Request::Reach { offset, timeout_ms } => {
                 // The caller has the same timeout, and continues in either case.
                 let _ = timeout(Duration::from_millis(u64::from(timeout_ms)), self.published.reached(offset)).await;

@@ -1,0 +1,94 @@
+//! Recognises an administrator's operation that may have arrived after its own retry.
+//!
+//! A proxy can deliver a request after the forwarding node has given up and sent it again. That copy could delete a topic that was
+//! created since, or restore an ACL that was removed. So an operation is refused if an equal one may have been decided after it was
+//! sent. A node that still waits sends it again.
+
+use std::collections::VecDeque;
+
+use milena_metadata::Operation;
+use tokio::time::Instant;
+
+use crate::peers::operation::Encoded;
+
+const REMEMBERED_MAX: usize = 1024;
+
+pub(super) struct LateCopies {
+    /// The checksums of the last operations, and when they were admitted. The oldest comes first.
+    recent: VecDeque<(u32, Instant)>,
+    /// Any operation may have been decided until this time.
+    unknown_until: Instant,
+}
+
+impl LateCopies {
+    /// For a term that begins now.
+    pub(super) fn new(now: Instant) -> Self {
+        Self { recent: VecDeque::new(), unknown_until: now }
+    }
+
+    /// Whether the operation may be decided. `sent_after` is `None` if it has not crossed the network.
+    pub(super) fn admit(&mut self, operation: &Operation, sent_after: Option<Instant>, now: Instant) -> bool {
+        let Some(checksum) = checksum(operation) else { return true };
+        let last = self.recent.iter().rfind(|(known, _)| *known == checksum).map_or(self.unknown_until, |(_, at)| *at);
+        if sent_after.is_some_and(|sent_after| sent_after < last) {
+            return false;
+        }
+
+        if self.recent.len() == REMEMBERED_MAX
+            && let Some((_, forgotten)) = self.recent.pop_front()
+        {
+            self.unknown_until = forgotten;
+        }
+        self.recent.push_back((checksum, now));
+        true
+    }
+}
+
+/// `None` for the operations that have their own fences or destroy nothing, such as a topic's creation. Many clients send those at once.
+fn checksum(operation: &Operation) -> Option<u32> {
+    match operation {
+        Operation::Charged { operation, .. } => checksum(operation),
+        Operation::DeleteTopics { .. }
+        | Operation::AlterConfigs { .. }
+        | Operation::IncrementalAlterConfigs { .. }
+        | Operation::ElectLeaders { .. }
+        | Operation::AlterPartitionReassignments { .. }
+        | Operation::UnregisterBroker { .. }
+        | Operation::UnregisterController { .. }
+        | Operation::UpdateFeatures { .. }
+        | Operation::CreateAcls { .. }
+        | Operation::DeleteAcls { .. }
+        | Operation::AlterUserScramCredentials { .. }
+        | Operation::AlterClientQuotas { .. } => Some(crc32c::crc32c(&Encoded::new(operation).ok()?.0)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
+
+    use super::*;
+
+    fn deletion(topic: usize) -> Operation {
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(topic.to_string().into())]);
+        Operation::DeleteTopics { version: 5, request }
+    }
+
+    #[test]
+    fn an_operation_is_refused_if_an_equal_one_may_have_overtaken_it() {
+        let start = Instant::now();
+        let at = |second| start + Duration::from_secs(second);
+        let mut copies = LateCopies::new(at(1));
+        assert!(!copies.admit(&deletion(0), Some(at(0)), at(2)), "an earlier controller may have decided it");
+        assert!(copies.admit(&deletion(0), Some(at(2)), at(3)));
+        assert!(copies.admit(&deletion(1), Some(at(2)), at(4)));
+        assert!(!copies.admit(&deletion(0), Some(at(2)), at(4)));
+
+        assert!((1..=REMEMBERED_MAX).all(|topic| copies.admit(&deletion(topic), None, at(5))));
+        assert!(!copies.admit(&deletion(0), Some(at(2)), at(6)));
+        assert!(copies.admit(&deletion(0), Some(at(6)), at(7)));
+    }
+}
