@@ -410,14 +410,14 @@ async fn what_belongs_to_a_transaction_counts_with_its_marker_also_after_a_resta
     assert_eq!(running.ask(Ask::Sum("a")).await, Ok(0));
     for (id, result) in [(1, TransactionResult::Commit), (2, TransactionResult::Abort)] {
         let marker = EndTransactionMarker { result, coordinator_epoch: 0 };
-        running.sums.end_transaction(0, producer(id), marker, 0).await.unwrap();
+        running.sums.end_transaction(0, None, producer(id), marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
     }
     assert_eq!(running.ask(Ask::Sum("a")).await, Ok(10));
     running.broker.shutdown().await;
     let running = start(&disk).await;
     assert_eq!(running.ask(Ask::Sum("a")).await, Ok(10));
     let marker = EndTransactionMarker { result: TransactionResult::Commit, coordinator_epoch: 0 };
-    running.sums.end_transaction(0, producer(3), marker, 0).await.unwrap();
+    running.sums.end_transaction(0, None, producer(3), marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
     assert_eq!(running.ask(Ask::Sum("a")).await, Ok(3_010));
     running.broker.shutdown().await;
 }
@@ -436,13 +436,13 @@ async fn what_comes_after_the_end_of_its_transaction_is_refused() {
         assert!(guard.is_some(), "no transaction is open");
         let marker = EndTransactionMarker { result: TransactionResult::Commit, coordinator_epoch: 0 };
         if is_ended {
-            running.sums.end_transaction(0, producer, marker, 0).await.unwrap();
+            running.sums.end_transaction(0, None, producer, marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
         }
         let request = Ask::AddLater(added("a", 1, 0), producer);
         let origin = AppendOrigin::VerifiedCoordinator(guard);
         let answer = running.sums.ask_as("any key", request, origin).await.settled().await;
         assert_eq!(answer, if is_ended { Err(ResponseError::InvalidTxnState) } else { Ok(1) });
-        running.sums.end_transaction(0, producer, marker, 0).await.unwrap();
+        running.sums.end_transaction(0, None, producer, marker, AppendOrigin::PLAIN_MARKER).await.unwrap();
     }
     assert_eq!(running.ask(Ask::Sum("a")).await, Ok(1));
     running.broker.shutdown().await;

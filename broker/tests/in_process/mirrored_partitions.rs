@@ -132,7 +132,7 @@ async fn clients_are_refused_until_the_stop_and_then_go_on_in_order() {
     assert_eq!(refused.error_code, POLICY_VIOLATION);
     assert!(refused.error_message.unwrap().contains("mirror old"));
     assert_eq!(mirrored.other_writes(), [POLICY_VIOLATION; 2]);
-    assert_eq!(refusal(partition.append(batch(0, 0, 1), AppendOrigin::Marker(0), -1, now).await), Refusal::Mirrored);
+    assert_eq!(refusal(partition.append(batch(0, 0, 1), AppendOrigin::PLAIN_MARKER, -1, now).await), Refusal::Mirrored);
 
     mirrored.set_state(MirrorState::Paused).await;
     assert_eq!(refusal(copy(1).await), Refusal::NotCopying);

@@ -3,12 +3,18 @@
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DeleteGroupsRequest, DeleteGroupsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, DescribeTransactionsRequest, DescribeTransactionsResponse,
     EndTxnRequest, EndTxnResponse, GroupId, InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest,
     ListTransactionsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-    TransactionalId,
+    TransactionalId, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use milena_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
 use super::*;
@@ -172,4 +178,87 @@ fn the_sequence_of_an_aborted_batch_acknowledges_no_new_record() {
     cluster.end_transaction(&abort);
     cluster.add_partition(&abort);
     assert_eq!(send("new"), Err(ResponseError::OutOfOrderSequenceNumber));
+}
+
+/// Aborts a transaction in the first partition of `topic` on broker 1, as the coordinator on another broker does.
+fn numbered_abort(cluster: &Cluster, topic: &'static str, end: &EndTxnRequest, number: i64) -> WriteTxnMarkersRequest {
+    let all = MetadataRequest::default().with_topics(None);
+    let topics = cluster.ask::<_, MetadataResponse>(1, ApiKey::Metadata, 12, &all).unwrap().topics;
+    let found = topics.iter().find(|found| found.name == Some(topic_name(topic))).unwrap();
+    let (topic_id, leader_epochs) = (found.topic_id, vec![found.partitions[0].leader_epoch]);
+    let marker = WritableTxnMarker {
+        producer_id: end.producer_id.0,
+        producer_epoch: end.producer_epoch,
+        topics: vec![WritableTxnMarkerTopic {
+            name: topic.into(),
+            partition_indexes: vec![0],
+            topic_id,
+            leader_epochs,
+        }],
+        transaction_number: number,
+        ..WritableTxnMarker::default()
+    };
+    WriteTxnMarkersRequest { markers: vec![marker] }
+}
+
+fn write_marker(cluster: &Cluster, request: &WriteTxnMarkersRequest) -> Option<ResponseError> {
+    let response: WriteTxnMarkersResponse = cluster.ask(1, ApiKey::WriteTxnMarkers, 2, request).unwrap();
+    ResponseError::try_from_code(response.markers[0].topics[0].partitions[0].error_code)
+}
+
+#[test]
+fn a_duplicate_marker_succeeds_only_when_the_first_is_replicated() {
+    let cluster = Cluster::start_with(PATIENT);
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    let abort = numbered_abort(&cluster, TOPIC, &EndTxnRequest::default(), 5);
+
+    cluster.signal_all("STOP", &[2]);
+    std::thread::scope(|scope| {
+        for copy in [(); 2].map(|()| scope.spawn(|| write_marker(&cluster, &abort))) {
+            assert_eq!(copy.join().unwrap(), Some(ResponseError::RequestTimedOut));
+        }
+    });
+    cluster.signal_all("CONT", &[2]);
+    assert_eq!(write_marker(&cluster, &abort), None);
+    assert_eq!(cluster.produce("after one marker"), 1);
+}
+
+/// A proxy delivered an abort marker after its retry, and that marker aborted a part of the next transaction.
+#[test]
+fn a_late_marker_leaves_the_offsets_of_the_next_transaction() {
+    const OFFSETS: &str = "__consumer_offsets";
+    let cluster = Cluster::start();
+    for topic in [OFFSETS, TRANSACTIONS, TOPIC] {
+        cluster.create_partitions(topic, 1, &[1, 2]);
+    }
+    let (commit, group) = (cluster.begin_transaction(0), GroupId("group".into()));
+    let abort = |topic, number| numbered_abort(&cluster, topic, &commit, number);
+    until("the first abort is written", || write_marker(&cluster, &abort(OFFSETS, 5)).is_none().then_some(()));
+
+    let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(7);
+    let topic = TxnOffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![offset]);
+    let request = TxnOffsetCommitRequest::default()
+        .with_transactional_id(transactional_id(0))
+        .with_group_id(group.clone())
+        .with_producer_id(commit.producer_id)
+        .with_producer_epoch(commit.producer_epoch)
+        .with_topics(vec![topic]);
+    let pending: TxnOffsetCommitResponse = cluster.ask(1, ApiKey::TxnOffsetCommit, 5, &request).unwrap();
+    assert_eq!(pending.topics[0].partitions[0].error_code, 0);
+
+    assert_eq!([5, 4].map(|number| write_marker(&cluster, &abort(OFFSETS, number))), [None; 2]);
+    for topic in [OFFSETS, TOPIC] {
+        let mut misdirected = [abort(topic, 6), abort(topic, 6)];
+        misdirected[0].markers[0].topics[0].leader_epochs[0] -= 1;
+        misdirected[1].markers[0].topics[0].topic_id = uuid::Uuid::from_u128(7);
+        assert_eq!(misdirected.map(|it| write_marker(&cluster, &it)), [Some(ResponseError::NotLeaderOrFollower); 2]);
+    }
+
+    cluster.end_transaction(&commit);
+    let request = OffsetFetchRequest::default().with_group_id(group).with_topics(None);
+    until("the offset is committed", || {
+        let fetched: OffsetFetchResponse = cluster.ask(1, ApiKey::OffsetFetch, 7, &request)?;
+        (fetched.topics.first()?.partitions[0].committed_offset == 7).then_some(())
+    });
 }

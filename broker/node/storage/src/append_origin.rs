@@ -17,13 +17,21 @@ pub enum AppendOrigin {
     Coordinator,
     /// As `Coordinator`, for records that belong to a producer's transaction, with a guard as in `Verified`.
     VerifiedCoordinator(Option<VerificationGuard>),
-    /// A transaction marker, with the level of `transaction.version`. From level 2 on, the marker's epoch is higher than that of the producer's records.
-    Marker(i16),
+    /// A transaction marker.
+    Marker {
+        /// The level of `transaction.version`. From level 2 on, the marker's epoch is higher than that of the producer's records.
+        transaction_version: i16,
+        /// The coordinator's number of the transaction. A marker without one is never a duplicate.
+        number: Option<i64>,
+    },
     /// Records from the leader: offsets are kept.
     Replication,
 }
 
 impl AppendOrigin {
+    /// A marker as Kafka's tools send it.
+    pub const PLAIN_MARKER: Self = Self::Marker { transaction_version: 0, number: None };
+
     /// Whether a client sent the records.
     pub(crate) fn is_client(self) -> bool {
         matches!(self, AppendOrigin::Client | AppendOrigin::OldClient | AppendOrigin::Verified(_))

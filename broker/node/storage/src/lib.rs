@@ -13,6 +13,7 @@ pub mod descriptors;
 pub mod disk;
 pub mod env;
 pub mod error;
+mod last_markers;
 pub mod leader_epochs;
 mod log;
 mod log_config;

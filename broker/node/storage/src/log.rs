@@ -38,6 +38,7 @@ use crate::checkpoint::PARTITION_METADATA;
 use crate::descriptors::BoundedDisk;
 use crate::disk::Open;
 use crate::error::{DiskError, StorageError};
+use crate::last_markers::LastMarkers;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_config::LogConfig;
 use crate::open_log::{OpenLog, RecoveryReport};
@@ -99,6 +100,7 @@ pub struct Log {
     topic_id: Option<Uuid>,
     config: Arc<LogConfig>,
     producer_id_expiration_ms: i64,
+    last_markers: LastMarkers,
     place: Arc<Place>,
     /// Oldest first, never empty; the last one is active.
     segments: Arc<[Arc<Segment>]>,
@@ -179,6 +181,7 @@ impl Log {
             topic_id: open.topic_id,
             config: open.config,
             producer_id_expiration_ms: open.producer_id_expiration_ms,
+            last_markers: LastMarkers::default(),
             place,
             closed_unsynced: segments.last().map_or(0, |active| active.base_offset()),
             segments,
@@ -514,6 +517,7 @@ impl Log {
     /// Forget producers that wrote nothing for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now: Timestamp) {
         self.producers.expire(now, self.producer_id_expiration_ms);
+        self.last_markers.expire(now, &self.producers);
     }
 
     /// A new `producer.id.expiration.ms`.

@@ -24,6 +24,9 @@ use crate::verification::{TransactionalWriter, Verification, VerificationGuard, 
 
 pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry};
 
+/// A producer with old timestamps must be idle for this long before it expires. By default, clients retry for at most five minutes.
+const IDLE_MS_MIN: i64 = 300_000;
+
 /// A marker that ends a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxn {
@@ -59,17 +62,10 @@ pub struct ProducerState {
 }
 
 impl ProducerState {
-    /// From the entries of a `.snapshot`, those expired at `now` left out.
-    pub fn from_snapshot(
-        entries: impl IntoIterator<Item = (ProducerId, ProducerStateEntry)>,
-        now: Timestamp,
-        expiration_ms: i64,
-    ) -> ProducerState {
+    /// From the entries of a `.snapshot`. Their timestamps do not show which producers are idle, so none expires here.
+    pub fn from_snapshot(entries: impl IntoIterator<Item = (ProducerId, ProducerStateEntry)>) -> ProducerState {
         let mut state = ProducerState::default();
         for (producer_id, entry) in entries {
-            if is_expired(&entry, now, expiration_ms) {
-                continue;
-            }
             if let Some(first_offset) = entry.current_txn_first_offset {
                 state.ongoing.insert(first_offset, producer_id);
             }
@@ -212,7 +208,7 @@ impl ProducerState {
             entry.producer_epoch = header.producer_epoch;
         }
         entry.push(BatchMetadata::of(header));
-        entry.last_timestamp = header.max_timestamp;
+        (entry.last_timestamp, entry.idle_since) = (header.max_timestamp, None);
         if header.attributes.is_transactional() && entry.current_txn_first_offset.is_none() {
             entry.current_txn_first_offset = Some(header.base_offset);
             self.ongoing.insert(header.base_offset, header.producer_id);
@@ -229,7 +225,7 @@ impl ProducerState {
             entry.producer_epoch = header.producer_epoch;
         }
         entry.coordinator_epoch = marker.coordinator_epoch;
-        entry.last_timestamp = marker.timestamp;
+        (entry.last_timestamp, entry.idle_since) = (marker.timestamp, None);
         if let Some(first_offset) = entry.current_txn_first_offset.take() {
             self.ongoing.remove(&first_offset);
             self.unreplicated.insert(first_offset, header.base_offset);
@@ -280,15 +276,17 @@ impl ProducerState {
         }
     }
 
-    /// Forget producers that wrote nothing for `expiration_ms` and have no open transaction.
+    /// Forgets idle producers whose last timestamp is `expiration_ms` old, unless a transaction is open. A producer chooses its
+    /// timestamps, so it counts as idle only from the first call after its last batch.
     pub fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.producers.retain(|_, entry| !is_expired(entry, now, expiration_ms));
+        self.producers.retain(|_, entry| {
+            let idle_ms = now.saturating_sub(*entry.idle_since.get_or_insert(now));
+            entry.current_txn_first_offset.is_some()
+                || idle_ms < IDLE_MS_MIN.min(expiration_ms)
+                || now.saturating_sub(entry.last_timestamp) < expiration_ms
+        });
         self.verifications.expire(now, expiration_ms);
     }
-}
-
-fn is_expired(entry: &ProducerStateEntry, now: Timestamp, expiration_ms: i64) -> bool {
-    entry.current_txn_first_offset.is_none() && now.saturating_sub(entry.last_timestamp) >= expiration_ms
 }
 
 fn check_epoch(entry: &ProducerStateEntry, header: &BatchHeader) -> Result<(), InvalidProducerEpoch> {

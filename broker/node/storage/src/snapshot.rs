@@ -44,7 +44,7 @@ pub fn without_transactions(bytes: &[u8]) -> Vec<u8> {
     for (_, entry) in &mut entries {
         entry.current_txn_first_offset = None;
     }
-    encode(&ProducerState::from_snapshot(entries, 0, i64::MAX))
+    encode(&ProducerState::from_snapshot(entries))
 }
 
 /// The producers of a file, or why it cannot be used.
@@ -133,7 +133,7 @@ mod tests {
     fn what_was_written_is_read_again() {
         let bytes = encode(&state());
         assert_eq!(bytes.len(), 10 + 3 * 46);
-        let read = ProducerState::from_snapshot(decode(&bytes).unwrap(), 10, 1000);
+        let read = ProducerState::from_snapshot(decode(&bytes).unwrap());
         assert_eq!(read.producers(), state().producers());
         assert_eq!(read.first_unstable_offset(), Some(10));
     }

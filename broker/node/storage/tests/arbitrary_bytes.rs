@@ -121,7 +121,7 @@ fn indexes_and_snapshots_of_arbitrary_bytes_are_read_or_refused() {
         transaction_index::collect(&bytes, wanted, i64::MAX, &mut found);
         assert!(found.len() <= bytes.len() / transaction_index::ENTRY_BYTES);
         if let Ok(entries) = snapshot::decode(&bytes) {
-            _ = ProducerState::from_snapshot(entries, NOW, 86_400_000);
+            _ = ProducerState::from_snapshot(entries);
         }
     }
 }

@@ -388,6 +388,7 @@ fn tombstones_and_markers_stay_where_a_replica_has_not_compacted() {
     marker(&mut log, 7, TransactionResult::Abort);
     append_batch(&mut log, keyed(&[("b", None)])).unwrap();
     log.on_high_watermark(6);
+    log.expire_producers(0);
     log.expire_producers(Timestamp::MAX);
 
     // The rounds are further apart than `delete.retention.ms`.
@@ -406,4 +407,24 @@ fn tombstones_and_markers_stay_where_a_replica_has_not_compacted() {
         assert_eq!(old.map(|batch| batch.base_offset).collect::<Vec<_>>(), kept, "round {round}");
         assert_eq!(stats.held_batches, held, "round {round}");
     }
+}
+
+/// Kafka does not check an lz4 frame's content checksum, so an adopted log may have a wrong one.
+#[test]
+fn an_lz4_frame_with_a_wrong_content_checksum_is_compacted() {
+    let lz4 = BatchBuilder::new().leader_epoch(0).compression(Codec::Lz4, Level::DEFAULT);
+    let mut batch = keyed_by(lz4, &[("a", Some("1")), ("b", Some("1"))]);
+    // The frame's header declares a content checksum, and the batch's length and CRC cover it.
+    batch[65..68].copy_from_slice(&[0x64, 0x40, 0xa7]);
+    batch.extend_from_slice(&[0; 4]);
+    let (length, crc) = (batch.len() as u32 - 12, crc32c::crc32c(&batch[21..]));
+    batch[8..12].copy_from_slice(&length.to_be_bytes());
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+
+    let disk = SimDisk::new(1);
+    let mut log = opener(&disk).open();
+    log.append_as_follower(&batch, NOW).unwrap();
+    append_batch(&mut log, keyed(&[("a", Some("2"))])).unwrap();
+    roll_and_clean(&mut log, &disk, NOW);
+    check(&log, &[(1, "b", Some("1")), (2, "a", Some("2"))]);
 }

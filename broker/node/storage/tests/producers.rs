@@ -252,3 +252,26 @@ fn a_log_that_restarts_from_the_tier_keeps_its_producers_through_a_power_cut() {
     assert_eq!(follower.reader().last_stable_offset(3), 3);
     assert!(append_batch(&mut follower, idempotent(2, 0, 0, &["x"])).unwrap().duplicate);
 }
+
+#[test]
+fn a_numbered_marker_is_a_duplicate_only_in_its_leader_epoch() {
+    let mut log = Opener::sim(&SimDisk::new(1)).open();
+    log.set_producer_id_expiration_ms(1);
+    for (leader_epoch, coordinator_epoch, number, offset) in [
+        (0, 0, Some(5), 0),
+        (0, 0, Some(5), 0),
+        (0, 0, Some(4), 0),
+        (0, 0, None, 1),
+        (0, 0, Some(6), 2),
+        (0, 1, Some(0), 3),
+        (0, 0, Some(7), 3),
+        (1, 1, Some(0), 4),
+    ] {
+        let marker = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch }.batch(1, 0, NOW);
+        let origin = AppendOrigin::Marker { transaction_version: 0, number };
+        assert_eq!(log.append_as_leader(marker, leader_epoch, origin, NOW).unwrap().first_offset, offset);
+        // The number outlives the producer.
+        log.expire_producers(NOW + 1);
+        log.expire_producers(NOW + 2);
+    }
+}

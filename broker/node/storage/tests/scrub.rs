@@ -88,7 +88,7 @@ impl Replica {
         let built = build(&self.log.reader(), aim, &self.opener, source).map_err(|error| text(&error))?;
         let Some(mut mending) = built else { return Ok(false) };
         self.log.mark_dirty(mending.mended().offsets.start);
-        match self.log.mend(&mut mending, NOW).inspect_err(|_| mending.abandon()).map_err(|error| text(&error))? {
+        match self.log.mend(&mut mending).inspect_err(|_| mending.abandon()).map_err(|error| text(&error))? {
             Replacement::Done(deletion) => deletion.execute(&self.disk).map(|()| true).map_err(|error| text(&error)),
             Replacement::Outdated => Err("outdated".to_owned()),
         }
@@ -163,7 +163,7 @@ fn history(random: &mut StdRng) -> Vec<u8> {
     let end = |log: &mut Log, producer: usize, is_abort: bool, epoch: i32| {
         let result = if is_abort { TransactionResult::Abort } else { TransactionResult::Commit };
         let marker = EndTransactionMarker { result, coordinator_epoch: 0 }.batch(producer as i64, 0, NOW);
-        log.append_as_leader(marker, epoch, AppendOrigin::Marker(0), NOW).unwrap();
+        log.append_as_leader(marker, epoch, AppendOrigin::PLAIN_MARKER, NOW).unwrap();
     };
     for step in 0..120 {
         let (producer, epoch) = (random.random_range(0..5), step / 40);
@@ -534,7 +534,7 @@ fn a_lost_marker_among_deleted_records_opens_no_transaction() {
     builder.append(NOW, None, Some(b"committed"), []);
     log.append_as_leader(builder.build().unwrap(), 0, AppendOrigin::Coordinator, NOW).unwrap();
     let marker = EndTransactionMarker { result: TransactionResult::Commit, coordinator_epoch: 0 }.batch(7, 0, NOW);
-    log.append_as_leader(marker, 0, AppendOrigin::Marker(0), NOW).unwrap();
+    log.append_as_leader(marker, 0, AppendOrigin::PLAIN_MARKER, NOW).unwrap();
     (0..30).for_each(|_| _ = append(&mut log, &["later"]));
     let bytes = read_bytes(&log.reader(), 0);
 

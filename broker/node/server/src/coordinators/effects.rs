@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::answer::Answer;
-use super::elsewhere::{Elsewhere, each};
+use super::elsewhere::{Elsewhere, Ended, each};
 use super::producer_ids::ProducerIds;
 use super::runtime::Runtime;
 use super::{Marker, Markers};
@@ -53,7 +53,8 @@ impl Effects {
         mut wanted: mpsc::UnboundedReceiver<TransactionEffect>,
         mut stop: watch::Receiver<bool>,
     ) {
-        loop {
+        // A producer's transactions end one after the other, and a coordinator epoch ends with this process.
+        for number in 0.. {
             let effect = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
                 effect = wanted.recv() => effect,
@@ -63,13 +64,13 @@ impl Effects {
             tokio::spawn(async move {
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => {}
-                    () = this.carry_out(effect) => {}
+                    () = this.carry_out(effect, number) => {}
                 }
             });
         }
     }
 
-    async fn carry_out(&self, effect: TransactionEffect) {
+    async fn carry_out(&self, effect: TransactionEffect, number: i64) {
         match effect {
             TransactionEffect::WriteMarkers {
                 transactional_id,
@@ -79,8 +80,9 @@ impl Effects {
                 transaction_version,
                 partitions,
             } => {
-                let marker = EndTransactionMarker { result, coordinator_epoch };
-                self.write_markers(&transactional_id, producer, marker, transaction_version, partitions).await;
+                let end = EndTransactionMarker { result, coordinator_epoch };
+                let transaction = Ended { producer, end, transaction_version, number };
+                self.write_markers(&transactional_id, transaction, partitions).await;
             }
             TransactionEffect::AbortTimedOut { transactional_id, producer } => {
                 self.abort(&transactional_id, producer).await;
@@ -88,20 +90,14 @@ impl Effects {
         }
     }
 
-    async fn write_markers(
-        &self,
-        transactional_id: &Arc<str>,
-        producer: ProducerIdAndEpoch,
-        marker: EndTransactionMarker,
-        transaction_version: i16,
-        partitions: Partitions,
-    ) {
+    async fn write_markers(&self, transactional_id: &Arc<str>, transaction: Ended, partitions: Partitions) {
+        let Ended { producer, end: marker, .. } = transaction;
         let (mut left, mut pause) = (partitions, RETRY.0);
         let mut warn_at = Some(Instant::now() + WARN_AFTER);
         // The next coordinator writes its own markers. One of ours that came after those could end the next transaction.
         while self.transactions.epoch_of(transactional_id) == Some(marker.coordinator_epoch) {
             let (mut written, mut again) = (Partitions::new(), Partitions::new());
-            for (topic, index, result) in self.write_once(&left, producer, marker, transaction_version).await {
+            for (topic, index, result) in self.write_once(&left, transaction).await {
                 let next = next_after(result, self.markers.is_known(&topic, index));
                 let partitions = match next {
                     Next::Done => &mut written,
@@ -137,9 +133,7 @@ impl Effects {
     async fn write_once(
         &self,
         partitions: &Partitions,
-        producer: ProducerIdAndEpoch,
-        marker: EndTransactionMarker,
-        transaction_version: i16,
+        transaction: Ended,
     ) -> Vec<(Arc<str>, i32, Result<(), ResponseError>)> {
         let (mut here, mut elsewhere) = (Vec::new(), BTreeMap::<i32, Partitions>::new());
         for (topic, index) in each(partitions) {
@@ -149,16 +143,17 @@ impl Effects {
             }
         }
         let here = async {
+            // A local append is never given up, so it cannot come after its retry.
+            let (Ended { producer, end, transaction_version, .. }, number, leadership) = (transaction, None, None);
             let mut markers = Vec::with_capacity(here.len());
             for (topic, index) in &here {
-                markers.push(Marker { topic, index: *index, producer, end: marker, transaction_version });
+                markers.push(Marker { topic, index: *index, producer, end, transaction_version, number, leadership });
             }
             let written = self.markers.write_all(markers.into_iter()).await;
             here.into_iter().zip(written).map(|((topic, index), written)| (topic, index, written)).collect::<Vec<_>>()
         };
         let elsewhere = elsewhere.into_iter().map(|(broker, partitions)| async move {
-            let brokers = &self.brokers;
-            let errors = brokers.write_markers(broker, producer, marker, transaction_version, &partitions).await;
+            let errors = self.brokers.write_markers(broker, transaction, &partitions).await;
             let result = |(topic, index): (Arc<str>, i32)| {
                 let written = errors.get(&(Arc::clone(&topic), index)).map_or(Ok(()), |error| Err(*error));
                 (topic, index, written)

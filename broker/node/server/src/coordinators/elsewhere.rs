@@ -1,7 +1,7 @@
 //! Transactions that several brokers take part in: markers for partitions that another broker leads, and questions to the
 //! coordinator of a transaction that is elsewhere. Source: `TransactionMarkerChannelManager`, `AddPartitionsToTxnManager`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -29,6 +29,16 @@ const MARKERS_VERSION: i16 = 2;
 /// Errors by partition.
 pub(super) type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
 
+/// A transaction whose markers are being written.
+#[derive(Clone, Copy)]
+pub(super) struct Ended {
+    pub(super) producer: ProducerIdAndEpoch,
+    pub(super) end: EndTransactionMarker,
+    pub(super) transaction_version: i16,
+    /// The same in all attempts, and higher than that of the producer's earlier transactions.
+    pub(super) number: i64,
+}
+
 /// The way to the partitions and coordinators of other brokers.
 pub(super) struct Elsewhere {
     /// `node.id` of this broker.
@@ -45,17 +55,17 @@ impl Elsewhere {
     }
 
     /// Has another broker write markers into partitions that it leads. Answers an error for each that was not written.
-    pub(super) async fn write_markers(
-        &self,
-        broker: i32,
-        producer: ProducerIdAndEpoch,
-        end: EndTransactionMarker,
-        transaction_version: i16,
-        partitions: &Partitions,
-    ) -> Errors {
-        let topic = |(name, indexes): (&Arc<str>, &_)| WritableTxnMarkerTopic {
-            name: topic_name(name).0,
-            partition_indexes: indexes_of(indexes),
+    pub(super) async fn write_markers(&self, broker: i32, transaction: Ended, partitions: &Partitions) -> Errors {
+        let Ended { producer, end, transaction_version, number } = transaction;
+        let topic = |(name, indexes): (&Arc<str>, &BTreeSet<i32>)| {
+            let topics = &self.replicas.image().topics;
+            let leader_epoch = |index: &i32| topics.partition(name, *index).map_or(-1, |it| it.leader_epoch);
+            WritableTxnMarkerTopic {
+                name: topic_name(name).0,
+                partition_indexes: indexes_of(indexes),
+                topic_id: topics.by_name(name).map(|topic| topic.id).unwrap_or_default(),
+                leader_epochs: indexes.iter().map(leader_epoch).collect(),
+            }
         };
         let marker = WritableTxnMarker {
             producer_id: producer.producer_id,
@@ -64,6 +74,7 @@ impl Elsewhere {
             topics: partitions.iter().map(topic).collect(),
             coordinator_epoch: end.coordinator_epoch,
             transaction_version: transaction_version as i8,
+            transaction_number: number,
         };
         let answer = if self.replicas.image().features.takes_markers_together() {
             self.markers.ask(broker, marker).await
@@ -199,6 +210,6 @@ fn topic_name(name: &str) -> TopicName {
     StrBytes::from_string(name.to_owned()).into()
 }
 
-fn indexes_of(indexes: &std::collections::BTreeSet<i32>) -> Vec<i32> {
+fn indexes_of(indexes: &BTreeSet<i32>) -> Vec<i32> {
     indexes.iter().copied().collect()
 }

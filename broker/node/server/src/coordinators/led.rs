@@ -349,19 +349,18 @@ impl<S: Shard> Led<S> {
         &self,
         producer: ProducerIdAndEpoch,
         marker: EndTransactionMarker,
-        transaction_version: i16,
+        origin: AppendOrigin,
     ) -> Result<Option<AckWait>, AppendFailure> {
         let mut status = self.status.lock().await;
         let Status::Active(active) = &mut *status else { return Err(Refusal::NotLeader.into()) };
         let now = self.around.wall();
         let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
-        let appended = self
-            .partition
-            .append_in_term(self.leader_epoch, batch, AppendOrigin::Marker(transaction_version), now)
-            .await?;
-        active.end = appended.info.last_offset + 1;
-        active.shard.complete_transaction(producer, marker.result);
-        active.memory.set_bytes(active.shard.weight());
+        let appended = self.partition.append_in_term(self.leader_epoch, batch, origin, now).await?;
+        if !appended.info.duplicate {
+            active.end = appended.info.last_offset + 1;
+            active.shard.complete_transaction(producer, marker.result);
+            active.memory.set_bytes(active.shard.weight());
+        }
         Ok(appended.wait)
     }
 

@@ -1,6 +1,7 @@
 //! Markers: the control batches that end a transaction in every partition it touched.
 //!
 //! This broker's coordinator writes them here, and so does WriteTxnMarkers for coordinators elsewhere.
+//! A request from another broker can arrive after its retry, and must not end the producer's next transaction: see [`Marker::number`].
 //! Source: `KafkaApis.handleWriteTxnMarkersRequest`.
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use kafka_protocol::ResponseError;
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::GroupShard;
 use milena_metadata::record::NO_LEADER;
+use milena_protocol::LeaderEpoch;
 use milena_protocol::control_record::EndTransactionMarker;
 use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::{AckWait, AppendFailure, PartitionError, Refusal};
@@ -22,6 +24,7 @@ use milena_storage::error::ProducerStateError;
 use milena_storage::planted::{self, Bug};
 use tokio::task::unconstrained;
 use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
 
 use super::OFFSETS_TOPIC;
 use super::runtime::Runtime;
@@ -43,6 +46,10 @@ pub struct Marker<'a> {
     pub end: EndTransactionMarker,
     /// Says which epochs of the producer fit.
     pub transaction_version: i16,
+    /// The coordinator's number of the transaction. A leader writes each number once. Only other Milena brokers send one.
+    pub number: Option<i64>,
+    /// The topic id and the leader epoch that a numbered marker is for. Any other leader does not know which numbers are written.
+    pub leadership: Option<(Uuid, LeaderEpoch)>,
 }
 
 /// Writes markers into the partitions of this broker.
@@ -102,22 +109,29 @@ impl Markers {
     }
 
     async fn append(&self, marker: Marker<'_>) -> Result<Option<AckWait>, ResponseError> {
-        let Marker { topic, index, producer, end: marker, transaction_version } = marker;
+        let Marker { topic, index, producer, end: marker, transaction_version, number, leadership } = marker;
         let image = self.replicas.image();
         let topic = image.topics.by_name(topic).ok_or(ResponseError::UnknownTopicOrPartition)?;
         if !topic.partitions.contains_key(&index) {
             return Err(ResponseError::UnknownTopicOrPartition);
         }
+        let (topic_id, leader_epoch) = leadership.unzip();
+        if topic_id.is_some_and(|topic_id| topic_id != topic.id) {
+            return Err(ResponseError::NotLeaderOrFollower);
+        }
+
+        let origin = AppendOrigin::Marker { transaction_version, number };
         let wait = if &*topic.name == OFFSETS_TOPIC {
-            self.groups.end_transaction(index, producer, marker, transaction_version).await
+            self.groups.end_transaction(index, leader_epoch, producer, marker, origin).await
         } else {
             let partition = self.replicas.get(topic.id, index).map_err(|error| code_of(&error.into()))?;
             let now = self.clock.now();
             let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
-            partition
-                .append(batch, AppendOrigin::Marker(transaction_version), -1, now)
-                .await
-                .map(|appended| appended.wait)
+            let appended = match leader_epoch {
+                Some(leader_epoch) => partition.append_in_term(leader_epoch, batch, origin, now).await,
+                None => partition.append(batch, origin, -1, now).await,
+            };
+            appended.map(|appended| appended.wait)
         };
         wait.map_err(|error| code_of(&error))
     }

@@ -186,16 +186,17 @@ impl<S: Shard> Runtime<S> {
         join_all(looks).await.into_iter().flatten().flatten().collect()
     }
 
-    /// Writes a marker into a partition of the topic itself, so that its shard knows.
+    /// Writes a marker into a partition of the topic itself, so that its shard knows. A `leader_epoch` must be the present one.
     pub async fn end_transaction(
         &self,
         partition: i32,
+        leader_epoch: Option<LeaderEpoch>,
         producer: ProducerIdAndEpoch,
         marker: EndTransactionMarker,
-        transaction_version: i16,
+        origin: AppendOrigin,
     ) -> Result<Option<AckWait>, AppendFailure> {
-        match self.find(partition) {
-            Some(led) => led.end_transaction(producer, marker, transaction_version).await,
+        match self.find(partition).filter(|led| leader_epoch.is_none_or(|epoch| epoch == led.leader_epoch)) {
+            Some(led) => led.end_transaction(producer, marker, origin).await,
             None => Err(Refusal::NotLeader.into()),
         }
     }

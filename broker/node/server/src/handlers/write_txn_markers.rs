@@ -51,9 +51,12 @@ fn by_partition(marker: &WritableTxnMarker) -> Box<dyn Iterator<Item = Marker<'_
     let result = if marker.transaction_result { TransactionResult::Commit } else { TransactionResult::Abort };
     let end = EndTransactionMarker { result, coordinator_epoch: marker.coordinator_epoch };
     let transaction_version = i16::from(marker.transaction_version);
+    let number = Some(marker.transaction_number).filter(|number| *number >= 0);
     Box::new(marker.topics.iter().flat_map(move |topic| {
-        let indexes = topic.partition_indexes.iter();
-        indexes.map(move |index| Marker { topic: &topic.name, index: *index, producer, end, transaction_version })
+        topic.partition_indexes.iter().enumerate().map(move |(position, &index)| {
+            let leadership = topic.leader_epochs.get(position).map(|leader_epoch| (topic.topic_id, *leader_epoch));
+            Marker { topic: &topic.name, index, producer, end, transaction_version, number, leadership }
+        })
     }))
 }
 

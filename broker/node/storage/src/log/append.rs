@@ -198,6 +198,9 @@ impl Log {
 
         let segment_rolled = self.roll_if_needed(records.len(), header.max_timestamp, header.last_offset(), now)?;
         self.write(&records, now)?;
+        if let (Some(marker), AppendOrigin::Marker { number: Some(number), .. }) = (marker, origin) {
+            self.last_markers.apply(&header, &marker, number);
+        }
         self.note_appended([(leader_epoch, header.base_offset)], header.next_offset())?;
         Ok(AppendInfo {
             first_offset: header.base_offset,
@@ -300,9 +303,12 @@ impl Log {
             return Ok(Checked::New);
         }
         if let Some(marker) = marker {
-            let version = if let AppendOrigin::Marker(version) = origin { version } else { 0 };
+            let (version, number) = match origin {
+                AppendOrigin::Marker { transaction_version, number } => (transaction_version, number),
+                _ => (0, None),
+            };
             self.producers.check_marker(header, &marker, version)?;
-            return Ok(Checked::New);
+            return Ok(number.map_or(Checked::New, |number| self.last_markers.check(header, &marker, number)));
         }
         if header.attributes.is_control() {
             return Ok(Checked::New);

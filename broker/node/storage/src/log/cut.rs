@@ -269,7 +269,7 @@ impl Log {
     }
 
     pub(super) fn cut(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
-        self.cut_with(offset, now, reason, |last| {
+        self.cut_with(offset, reason, |last| {
             last.truncate_to(offset, now, reason)?;
             Ok(last)
         })
@@ -279,7 +279,6 @@ impl Log {
     pub(super) fn cut_with(
         &mut self,
         offset: Offset,
-        now: Timestamp,
         reason: Reason,
         shorten: impl FnOnce(Arc<Segment>) -> Result<Arc<Segment>, StorageError>,
     ) -> Result<(), StorageError> {
@@ -300,7 +299,7 @@ impl Log {
         segments.push(Arc::clone(&last));
         self.segments = segments.into();
         self.log_end_offset = last.end_offset_by_walking(offset)?;
-        self.after_cut(now)
+        self.after_cut()
     }
 
     /// Remove a segment so that no power cut brings it back.
@@ -316,7 +315,7 @@ impl Log {
         self.place.disk().sync_dir(&dir).map_err(DiskError::new("sync", &dir))
     }
 
-    fn after_cut(&mut self, now: Timestamp) -> Result<(), StorageError> {
+    fn after_cut(&mut self) -> Result<(), StorageError> {
         let end = self.log_end_offset;
         self.truncations += 1;
         self.recovery_point = self.recovery_point.min(end);
@@ -333,11 +332,11 @@ impl Log {
             self.write_leader_epochs()?;
         }
         self.uphold(self.check_truncated())?;
-        self.reload_producers(now)
+        self.reload_producers()
     }
 
     /// Makes the producer state anew from the newest snapshot and the batches after it. After an error it is as before.
-    pub(super) fn reload_producers(&mut self, now: Timestamp) -> Result<(), StorageError> {
+    pub(super) fn reload_producers(&mut self) -> Result<(), StorageError> {
         let (mut producers, mut taken_at) = (ProducerState::default(), 0);
         for &offset in self.snapshots.iter().rev() {
             let path = self.place.path(offset, SNAPSHOT);
@@ -346,7 +345,7 @@ impl Log {
                 read => read.map_err(DiskError::new("read", &path))?,
             };
             if let Ok(entries) = snapshot::decode(&bytes) {
-                producers = ProducerState::from_snapshot(entries, now, self.producer_id_expiration_ms);
+                producers = ProducerState::from_snapshot(entries);
                 taken_at = offset;
                 break;
             }
@@ -424,7 +423,7 @@ impl Log {
         self.write_leader_epochs_when_there_is_room()?;
         self.sync_first_epoch()?;
         self.sync_dir()?;
-        self.after_cut(now)
+        self.after_cut()
     }
 
     /// Topic deletion: the directory becomes `<topic>-<partition>.<32 hex digits>-delete`, which the caller removes at its time. The log is offline afterwards,

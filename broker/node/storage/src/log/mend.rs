@@ -42,7 +42,7 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk. On a full one the segments stay as they were.
-    pub fn mend(&mut self, mending: &mut Mending, now: Timestamp) -> Result<Replacement, StorageError> {
+    pub fn mend(&mut self, mending: &mut Mending) -> Result<Replacement, StorageError> {
         // No marker will end a transaction that the log does not know to be open.
         let is_open = |(producer_id, first_offset): (&i64, &Offset)| {
             let known = self.producers.producer(*producer_id).and_then(|entry| entry.current_txn_first_offset);
@@ -80,7 +80,7 @@ impl Log {
         if replacement.is_ok() && outdated.end == Offset::MAX {
             // If another segment is damaged, the producer state stays as it is. The mending of that segment rebuilds it,
             // and so does a start without a snapshot.
-            _ = self.reload_producers(now).and_then(|()| Ok(self.write_snapshot()?));
+            _ = self.reload_producers().and_then(|()| Ok(self.write_snapshot()?));
         }
         replacement
     }

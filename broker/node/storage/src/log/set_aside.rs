@@ -58,7 +58,7 @@ impl Log {
                 _ if kept == 0 => log.restart_at(offset, None, now, reason),
                 None | Some(Copied::Tail) => log.cut(offset, now, reason),
                 Some(Copied::Prefix { bytes }) => {
-                    log.cut_with(offset, now, reason, |whole| replace_by_prefix(&shelf, &whole, offset, bytes))
+                    log.cut_with(offset, reason, |whole| replace_by_prefix(&shelf, &whole, offset, bytes))
                 }
             }
         })?;

@@ -59,6 +59,8 @@ pub struct ProducerStateEntry {
     pub current_txn_first_offset: Option<Offset>,
     /// Its last batches of this epoch, oldest first; at most [`BATCHES_RETAINED`].
     pub(super) batches: Vec<BatchMetadata>,
+    /// The broker's time at the first expiration check after its last batch or marker.
+    pub(super) idle_since: Option<Timestamp>,
 }
 
 impl Default for ProducerStateEntry {
@@ -69,6 +71,7 @@ impl Default for ProducerStateEntry {
             last_timestamp: NO_TIMESTAMP,
             current_txn_first_offset: None,
             batches: Vec::new(),
+            idle_since: None,
         }
     }
 }

@@ -204,11 +204,30 @@ fn a_marker_with_a_new_epoch_forgets_the_batches() {
 #[test]
 fn producers_expire_after_their_last_timestamp_unless_a_transaction_is_open() {
     let mut state = after(&[batch(0, 0, 0, 1)]);
+    state.expire(0, 100);
     state.expire(199, 100);
     assert!(!state.is_empty());
     state.expire(200, 100);
     assert!(state.is_empty());
     let mut state = after(&[transactional(batch(0, 0, 0, 1))]);
+    state.expire(0, 100);
     state.expire(i64::MAX, 100);
     assert!(!state.is_empty());
+}
+
+/// A backfill wrote events that were two days old. Each check forgot its producer, and a retry was written twice.
+#[test]
+fn a_producer_with_old_timestamps_expires_only_when_it_is_idle() {
+    const DAY: i64 = 86_400_000;
+    let (mut state, mut now) = (ProducerState::default(), 2 * DAY);
+    for sequence in 0..3 {
+        now += 2 * IDLE_MS_MIN;
+        let header = batch(sequence.into(), 0, sequence, 1);
+        state.apply_data(&header);
+        state.expire(now, DAY);
+        state.expire(now + IDLE_MS_MIN - 1, DAY);
+        assert_eq!(state.check_data(&header, AppendOrigin::Client), Ok(Checked::Duplicate(BatchMetadata::of(&header))));
+    }
+    state.expire(now + IDLE_MS_MIN, DAY);
+    assert!(state.is_empty());
 }

@@ -45,8 +45,7 @@ impl Loader<'_> {
         offset: Offset,
         segments: &[Arc<Segment>],
     ) -> Result<(ProducerState, Offset), StorageError> {
-        let expiration_ms = self.open.producer_id_expiration_ms;
-        let expired_before = self.open.now.saturating_sub(expiration_ms);
+        let expired_before = self.open.now.saturating_sub(self.open.producer_id_expiration_ms);
         let stop_offset = self.open.config.mirror.stop_offset();
         let taken_at = |mut producers: ProducerState, offset: Offset| {
             producers.expect_stop(stop_offset, offset);
@@ -59,7 +58,7 @@ impl Loader<'_> {
             if let Ok(entries) = snapshot::decode(&bytes)
                 && producers_fit(&entries, segments, newest, expired_before, stop_offset)?
             {
-                return Ok(taken_at(ProducerState::from_snapshot(entries, self.open.now, expiration_ms), newest));
+                return Ok(taken_at(ProducerState::from_snapshot(entries), newest));
             }
             snapshots.remove(&newest);
             self.remove(&snapshot_name(newest))?;

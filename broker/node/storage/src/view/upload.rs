@@ -157,7 +157,7 @@ impl LogReader {
                 read => read.map_err(DiskError::new("read", &path))?,
             };
             if let Ok(entries) = snapshot::decode(&bytes) {
-                producers = ProducerState::from_snapshot(entries, 0, i64::MAX);
+                producers = ProducerState::from_snapshot(entries);
                 break;
             }
         }

@@ -53,7 +53,7 @@ impl Broker {
             };
             process.log.mark_dirty(base_offset);
             process.write_cleaner_checkpoint();
-            match process.log.mend(&mut mending, world.now).expect("the disk is sound") {
+            match process.log.mend(&mut mending).expect("the disk is sound") {
                 Replacement::Done(deletion) => deletion.execute(&self.disk).expect("the disk is sound"),
                 Replacement::Outdated => unreachable!("nothing happens during a mending"),
             }

@@ -142,7 +142,7 @@ impl Scrubber {
                     crate::env::blocking(|| replicas.write_bounds(partition)).map_err(|_| unwritten())?;
                     partition.tell_of_cleaning();
                 }
-                let replacement = partition.with_log(|log| log.mend(&mut mending.lock(), self.node.now())).await;
+                let replacement = partition.with_log(|log| log.mend(&mut mending.lock())).await;
                 partition.request_commit();
                 match replacement.map_err(|error| error.to_string())? {
                     Replacement::Done(deletion) => replicas.schedule_deletion(partition.log_dir(), deletion),
