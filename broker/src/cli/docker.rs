@@ -19,6 +19,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use milena_config::internal_topics::{FittedKeys, OFFSETS_FACTOR, STATE_TOPICS};
 use milena_config::{Sources, given, properties};
 
 use super::{Place, check, fail, property, say, serve};
@@ -100,16 +101,10 @@ fn translate(variables: impl Iterator<Item = (String, String)>, root: &Path) -> 
     Ok(setup)
 }
 
-/// The keys for the replicas of the topics of transactions and share groups, and for their minimum in sync.
-const STATE_TOPICS: [(&str, &str); 2] = [
-    ("transaction.state.log.replication.factor", "transaction.state.log.min.isr"),
-    ("share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"),
-];
-
 /// The images of Apache and Confluent start from Kafka's defaults, not from its file for one node.
 fn replicate_internal_topics(setup: &mut Setup) {
     if setup.list("controller.quorum.voters").len() >= 3 && setup.list("process.roles").len() == 2 {
-        setup.set_default("offsets.topic.replication.factor", "3");
+        setup.set_default(OFFSETS_FACTOR, "3");
         for (factor, min_isr) in STATE_TOPICS {
             if setup.key(factor).is_none() {
                 setup.set(factor, "3");
@@ -124,20 +119,28 @@ fn replicate_internal_topics(setup: &mut Setup) {
             setup.set_default(min_isr, "2");
         }
     }
-    if let Some(factor) =
-        setup.key("offsets.topic.replication.factor").filter(|_| setup.file.is_none()).map(str::to_owned)
-    {
+    if let Some(factor) = setup.key(OFFSETS_FACTOR).filter(|_| setup.file.is_none()).map(str::to_owned) {
         for (key, _) in STATE_TOPICS {
             setup.set_default(key, &factor);
         }
     }
+
     let may_have_others = setup.key("zookeeper.connect").is_some()
+        || setup.list("controller.quorum.voters").len() > 1
         || setup.list("controller.quorum.bootstrap.servers").len() > 1
         || setup.list("process.roles") == ["broker"];
-    if may_have_others && setup.file.is_none() && setup.key("offsets.topic.replication.factor").is_none() {
-        let warning = "offsets and transactions get one replica by default: with several brokers, set \
-                       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR and KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR";
-        setup.extras.warnings.push(warning.to_owned());
+    if may_have_others && setup.file.is_none() && setup.key(OFFSETS_FACTOR).is_none() {
+        // Bitnami's image has a file with the factor 1.
+        let replicas = if setup.is_for_bitnami() {
+            "one replica by default: with several brokers"
+        } else {
+            setup.extras.fitted_keys = FittedKeys::except(|key| setup.key(key).is_some());
+            "as many replicas as there are brokers at their first use, at most 3: to choose the number"
+        };
+        setup.extras.warnings.push(format!(
+            "offsets and transactions get {replicas}, set KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR and \
+             KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR"
+        ));
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{convert::Infallible, future::pending, process::ExitCode, time::Duration};
 
 use futures_util::future::OptionFuture;
+use milena_config::internal_topics::FittedKeys;
 use milena_config::{Advertised, Loaded, ServerConfig, Sources, load};
 use milena_metadata::scram::ScramMechanism;
 use milena_replica::process_memory::memory_of_this_process;
@@ -30,14 +31,16 @@ pub(super) struct Extras {
     pub(super) warnings: Vec<String>,
     pub(super) scram_users: Vec<(ScramMechanism, User)>,
     pub(super) ports: Defaults,
+    pub(super) fitted_keys: FittedKeys,
 }
 
 /// Starts, serves, stops. The exit code is that of Kafka's JVM: 143, 130 or 129 after TERM, INT or HUP, 1 on a failure.
 pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
-    let Loaded { config, warnings, notes } = match load(sources) {
+    let Loaded { mut config, warnings, notes } = match load(sources) {
         Ok(loaded) => loaded,
         Err(error) => return fail(&error.to_string()),
     };
+    config.fitted_keys = extras.fitted_keys.clone();
     logging::install(Levels::from_environment(&sources.environment));
     for warning in extras.warnings.iter().chain(&warnings) {
         tracing::warn!(target: "kafka.server.KafkaConfig", "{warning}");

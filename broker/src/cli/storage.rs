@@ -127,14 +127,17 @@ fn random_uuid() -> Uuid {
     }
 }
 
+fn sources(file: &Path) -> Sources {
+    Sources { file: Some(file.to_path_buf()), environment: milena_jvm::JvmOptions::variables(), ..Sources::default() }
+}
+
 fn load_file(file: &Path) -> Result<ServerConfig, String> {
-    load(&Sources {
-        file: Some(file.to_path_buf()),
-        environment: milena_jvm::JvmOptions::variables(),
-        ..Sources::default()
-    })
-    .map(|loaded| loaded.config)
-    .map_err(|error| error.to_string())
+    load(&sources(file)).map(|loaded| loaded.config).map_err(|error| error.to_string())
+}
+
+/// As in Kafka, directories can be formatted and shown before the keystores exist.
+fn load_file_without_tls(file: &Path) -> Result<ServerConfig, String> {
+    milena_config::load_without_tls(&sources(file)).map(|loaded| loaded.config).map_err(|error| error.to_string())
 }
 
 /// All directories that are formatted: the log dirs and the one of the metadata.
@@ -143,7 +146,7 @@ fn directories(config: &ServerConfig) -> BTreeSet<PathBuf> {
 }
 
 fn info(file: &Path) -> ExitCode {
-    let config = match load_file(file) {
+    let config = match load_file_without_tls(file) {
         Ok(config) => config,
         Err(message) => return fail(&message),
     };
@@ -202,7 +205,7 @@ fn info(file: &Path) -> ExitCode {
 }
 
 fn format(arguments: &FormatArguments) -> Result<(), String> {
-    let config = load_file(&arguments.config)?;
+    let config = load_file_without_tls(&arguments.config)?;
     let version = arguments.release_version.as_deref().map_or(Ok(LATEST), MetadataVersion::parse_stable)?;
     let beginning = Beginning::new(arguments, &config)?;
     let users = arguments.add_scram.iter().map(|argument| add_scram::parse(argument)).collect::<Result<Vec<_>, _>>()?;

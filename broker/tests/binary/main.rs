@@ -14,6 +14,7 @@ mod fail_closed;
 #[path = "../limits/main.rs"]
 mod limits;
 mod local_cluster;
+mod other_setups;
 mod producers;
 #[path = "../replication/main.rs"]
 mod replication;

@@ -325,6 +325,11 @@ kinds! {
             their state.",
         cure: "Add replicas.",
     }
+    INTERNAL_TOPIC_TWO_REPLICAS "internal-topic-two-replicas" Note {
+        title: "An internal topic has two replicas, and the cluster could hold three",
+        consequence: "While one broker is down, some groups or transactions depend on a single disk.",
+        cure: "Add replicas.",
+    }
     TOPIC_ONE_REPLICA "topic-one-replica" Note {
         title: "Topics have only one replica",
         consequence: "They are offline while their broker is down, and lost with its disk.",

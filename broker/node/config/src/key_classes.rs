@@ -236,6 +236,7 @@ pub(super) fn check(
             continue;
         }
         match reason(name) {
+            Some(_) if has_lost_underscore(name, values) => by_reason.entry(LOST_UNDERSCORE).or_default().push(name),
             Some(reason) => by_reason.entry(reason).or_default().push(name),
             None if !is_known(name) => unknown.push(name.as_str()),
             None => {}
@@ -256,6 +257,15 @@ pub(super) fn check(
     }
     warnings.extend(rules::oddities(values).iter().map(|reason| format!("Kafka refuses this configuration: {reason}")));
     Ok(warnings)
+}
+
+const LOST_UNDERSCORE: &str = "the listener's name has an underscore, which must be doubled in a variable's name";
+
+/// Whether a key names a listener such as `FROM_HOST` as `from.host`.
+fn has_lost_underscore(key: &str, values: &Values) -> bool {
+    let protocols = values.optional_text("listener.security.protocol.map").unwrap_or_default().to_lowercase();
+    let names = protocols.split(',').filter_map(|entry| entry.split(':').next()).filter(|name| name.contains('_'));
+    names.map(|name| format!("listener.name.{}.", name.trim().replace('_', "."))).any(|start| key.starts_with(&start))
 }
 
 /// What a key means, and why it has no effect if it has none; `None` for a key that Kafka does not define.

@@ -100,6 +100,15 @@ pub fn explain(sources: &Sources, config: Option<&ServerConfig>) -> Vec<(String,
 /// # Errors
 /// A file that cannot be read or is not clear, or the first thing that Kafka or this broker refuses.
 pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
+    load_and(sources, read_tls)
+}
+
+/// As [`load`], for a command that opens no connection. It may run before the keystores exist.
+pub fn load_without_tls(sources: &Sources) -> Result<Loaded, ConfigError> {
+    load_and(sources, Ok)
+}
+
+fn load_and(sources: &Sources, finish: fn(Loaded) -> Result<Loaded, ConfigError>) -> Result<Loaded, ConfigError> {
     let Layers { mut set, origins, unset, shipped, mut warnings } = layers(sources)?;
     if let Some(file) = sources.file.as_ref().filter(|_| set.is_empty()) {
         return Err(ConfigError::EmptyFile(file.clone()));
@@ -111,7 +120,8 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let variables = origins.variables(&set);
     let jvm = JvmOptions::of_node(&sources.environment).map_err(|error| ConfigError::Invalid(error.to_string()))?;
     warnings.extend(jvm::check(&jvm)?);
-    let checked = check_set(set.clone(), unset, &shipped, jvm).map_err(|error| origins.locate(error, &set))?;
+    let checked =
+        check_set(set.clone(), unset, &shipped, jvm).and_then(finish).map_err(|error| origins.locate(error, &set))?;
     warnings.extend(checked.warnings);
     let mut config = checked.config;
     config.providers = providers;
@@ -133,10 +143,10 @@ fn directories(config: &ServerConfig) -> String {
 
 /// Checks a complete set of keys.
 pub(super) fn check(set: BTreeMap<String, String>, unset: Unset) -> Result<Loaded, ConfigError> {
-    check_set(set, unset, &BTreeMap::new(), JvmOptions::default())
+    check_set(set, unset, &BTreeMap::new(), JvmOptions::default()).and_then(read_tls)
 }
 
-/// As [`check`]; nobody is warned about a key that still has the value in `shipped`.
+/// As [`check`], without TLS; nobody is warned about a key that still has the value in `shipped`.
 fn check_set(
     mut set: BTreeMap<String, String>,
     unset: Unset,
@@ -168,7 +178,7 @@ fn check_set(
         let default = session::default_ms(key, &set).filter(|_| !set.contains_key(key));
         Duration::from_millis(default.unwrap_or_else(|| values.long(key)).max(1) as u64)
     };
-    let mut config = ServerConfig {
+    let config = ServerConfig {
         node_id: values.int("node.id"),
         is_node_id_set,
         process_roles: roles,
@@ -208,12 +218,17 @@ fn check_set(
         },
         settings: Arc::new(BrokerSettings::from_values(&values, &set)?),
         static_config: Arc::new(shown(set, unset)),
+        fitted_keys: Default::default(),
         providers: providers::Providers::default(),
         dynamic_sasl: BTreeMap::new(),
     };
-    config.tls = TlsListeners::read(&config)?;
-    warnings.extend(config.tls.warnings(&config.static_config));
     Ok(Loaded { config, warnings, notes: Vec::new() })
+}
+
+fn read_tls(mut loaded: Loaded) -> Result<Loaded, ConfigError> {
+    loaded.config.tls = TlsListeners::read(&loaded.config)?;
+    loaded.warnings.extend(loaded.config.tls.warnings(&loaded.config.static_config));
+    Ok(loaded)
 }
 
 fn roles(values: &Values) -> ProcessRoles {

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use milena_jvm::JvmOptions;
 use milena_metadata::authorizer::Authorizer;
 
+use super::internal_topics::FittedKeys;
 use super::providers::Providers;
 use super::{BrokerSettings, Endpoint, Listener, RemoteConfig, SecurityProtocol, TlsListeners, ZooKeeperConfig};
 
@@ -97,6 +98,8 @@ pub struct ServerConfig {
     pub settings: Arc<BrokerSettings>,
     /// Every key that was set, with its text: source 4 (STATIC_BROKER_CONFIG) of DescribeConfigs.
     pub static_config: Arc<BTreeMap<String, String>>,
+    /// The keys of internal topics that follow the number of brokers. Only a container has any.
+    pub fitted_keys: FittedKeys,
     /// `config.providers`, to which dynamic configs and mirrors may refer.
     pub providers: Providers,
     /// The dynamic SASL configs that were loaded at this start. They override the file.

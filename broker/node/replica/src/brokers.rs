@@ -13,6 +13,7 @@ use milena_net::{Connector, PeerStream};
 use milena_protocol::messages::api_versions::ApiVersionsRequest;
 use milena_protocol::{Offset, api, frame, guard};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::replica::Replicas;
@@ -26,6 +27,8 @@ pub const HIGH_WATERMARKS: i16 = 0x4D42;
 pub const SCHEMA_LOG: i16 = 0x4D44;
 /// The API key of ReplicaCheck, with which replicas are compared and healed.
 pub const REPLICA_CHECK: i16 = 0x4D45;
+/// The software name with which a broker begins each connection to another one.
+pub const SOFTWARE_NAME: &str = "milena";
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
 
@@ -67,13 +70,30 @@ impl Brokers {
     /// Sends a request and returns the body of its answer, which holds a message of this API and version.
     ///
     /// # Errors
-    /// The broker is not alive or did not answer. It may have acted on the request.
+    /// The broker is not alive or did not answer. It may have acted on the request, and the request may still arrive after any later one.
     pub async fn ask(&self, broker: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
+        self.ask_before(None, broker, key, version, body).await
+    }
+
+    /// As [`Brokers::ask`], but sends nothing once the deadline has passed.
+    pub async fn ask_before(
+        &self,
+        deadline: Option<Instant>,
+        broker: i32,
+        key: i16,
+        version: i16,
+        body: &[u8],
+    ) -> io::Result<Bytes> {
         let (epoch, ..) = self.address(broker)?;
         let mut stream = match self.take((broker, epoch)) {
             Some(stream) => stream,
             None => self.connect(broker, None).await?,
         };
+        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            self.keep((broker, epoch), stream);
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+
         let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(&mut stream, self.id, key, version, body)).await;
         let answer = answered.map_err(|_| io::ErrorKind::TimedOut)??;
         self.keep((broker, epoch), stream);
@@ -125,7 +145,7 @@ impl Brokers {
     /// connection would outlive that mistake. An earlier release answers UNSUPPORTED_VERSION, and passes.
     async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<()> {
         let expected = ApiVersionsRequest {
-            client_software_name: StrBytes::from_static_str("milena"),
+            client_software_name: StrBytes::from_static_str(SOFTWARE_NAME),
             client_software_version: StrBytes::from_static_str(env!("CARGO_PKG_VERSION")),
             cluster_id: Some(StrBytes::from_string(self.cluster_id.clone())),
             node_id: broker,

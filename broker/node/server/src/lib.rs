@@ -4,6 +4,7 @@
 //! [`handlers`] answer them. The partitions are in `milena_replica`, and the metadata is in `milena_controller`.
 
 mod authorizer_log;
+mod auto_creation;
 pub mod bootstrap_records;
 mod client_metrics;
 pub mod coordinators;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_config::readvertised;
 use milena_controller::Changes;
 use milena_metadata::ConfigResourceType;
+use milena_metadata::image::ScramImage;
 use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
@@ -27,6 +28,7 @@ pub(crate) async fn apply_all(
     mut changes: Changes,
     mut stop: watch::Receiver<bool>,
 ) {
+    log_new_credentials(&ScramImage::default(), &node.image().scram);
     loop {
         let retry = async {
             node.replicas.has_waiting_logs().await;
@@ -68,11 +70,23 @@ pub(crate) async fn apply_all(
         }
         node.counters.on_metadata(node.id, &change.delta);
         leaders::log_changes(node.id, &change.delta.topics);
-        let (now, offset) = (node.now(), change.image.offset);
+        let (now, offset, credentials) = (node.now(), change.image.offset, node.image().scram.clone());
         node.replicas.apply(&change.delta, change.image, now).await;
         node.controller.put_in_force(offset);
+        log_new_credentials(&credentials, &node.image().scram);
         if let Some(listeners) = advertised {
             lifecycle::readvertised(&listeners);
         }
+    }
+}
+
+/// Uses Kafka's words, because test fixtures wait for them.
+fn log_new_credentials(before: &ScramImage, after: &ScramImage) {
+    for (user, mechanism) in after.added_since(before) {
+        tracing::info!(
+            target: "org.apache.kafka.controller.ScramControlManager",
+            "Replayed UserScramCredentialRecord creating new entry for {user} with mechanism {}.",
+            mechanism.name().replace('-', "_")
+        );
     }
 }

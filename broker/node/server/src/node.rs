@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use kafka_protocol::ResponseError;
 use milena_config::ServerConfig;
-use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call};
+use milena_metadata::decide::{AutoCreatedTopic, Call};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::authorizer_log::AuthorizerLog;
+use crate::auto_creation::AutoCreation;
 use crate::client_metrics::ClientMetrics;
 use crate::coordinators::Coordinators;
 use crate::dense_requests::DenseRequests;
@@ -49,6 +50,8 @@ pub struct Node {
     pub sasl: Sasl,
     /// Groups, offsets and transactions whose partitions this broker leads.
     pub coordinators: Coordinators,
+    /// Describes the topics that are created automatically.
+    pub(crate) auto_creation: Arc<AutoCreation>,
     /// Fetch sessions of all connections.
     pub fetch_sessions: Mutex<FetchSessions>,
     /// The memory for consumers without a session.
@@ -178,6 +181,13 @@ impl Node {
         }
     }
 
+    /// Creates a coordinator's topic unless it exists. After a failure, which is logged, it is still missing.
+    pub(crate) async fn ensure_internal_topic(&self, name: &str) {
+        if self.image().topics.by_name(name).is_none() {
+            Box::pin(self.create_topics_automatically(vec![name.to_owned()], None)).await;
+        }
+    }
+
     /// Creates topics that somebody asked for; internal ones with their own configuration. They count against the quota of `payer`.
     /// The topic of the schema registry is created apart, and has no row in the result. Nor has a name that a mirror copies.
     pub async fn create_topics_automatically(
@@ -215,7 +225,7 @@ impl Node {
         }
 
         let names = names.into_iter().map(Arc::from).collect();
-        let wanted = AutoCreateTopics::new(names, &self.config.static_config);
+        let wanted = self.auto_creation.request(names).await;
         match self.submit(Call::from(wanted).charged_to(payer), CONTROLLER_TIMEOUT).await {
             Ok(topics) => {
                 topics.iter().filter(|topic| topic.error_code != 0).for_each(|topic| self.complain(topic));

@@ -56,6 +56,7 @@ use registration::{give_up_metadata, register, unfence, unless_contradicted, unl
 pub use stopped::StoppedNode;
 
 use crate::authorizer_log::AuthorizerLog;
+use crate::auto_creation::AutoCreation;
 use crate::client_metrics::ClientMetrics;
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
 use crate::kafka_guard::Home;
@@ -288,6 +289,7 @@ impl Opened {
         let producer_ids = ProducerIds::new(controller.clone(), &replicas, broker_epoch);
         let brokers =
             Brokers::new(config.node_id, &joined.cluster_id, &config.inter_broker_listener_name, to_brokers, &replicas);
+        let auto_creation = AutoCreation::new(&config, &replicas);
         let coordinators = Coordinators::new(
             &replicas,
             &live,
@@ -295,7 +297,7 @@ impl Opened {
             producer_ids,
             Arc::clone(&brokers),
             &controller,
-            &config.static_config,
+            Arc::clone(&auto_creation),
         );
         let successors = Successors::new(&replicas, &brokers, &controller, &live);
         let base = Arc::new(ReplicaNode {
@@ -319,6 +321,7 @@ impl Opened {
             config,
             sasl,
             coordinators,
+            auto_creation,
             fetch_sessions: Mutex::new(fetch_sessions),
             hidden_room: HiddenRoom::default(),
             shares,

@@ -254,6 +254,19 @@ fn transactions_and_share_groups_get_as_many_replicas_as_offsets() {
 }
 
 #[test]
+fn internal_topics_follow_the_brokers_if_a_cluster_sets_no_factor() {
+    for (variables, is_fitted) in [
+        ("KAFKA_ZOOKEEPER_CONNECT=zk:2181", true),
+        ("KAFKA_PROCESS_ROLES=broker & KAFKA_CONTROLLER_QUORUM_VOTERS=9@c:9093", true),
+        ("KAFKA_ZOOKEEPER_CONNECT=zk:2181 & KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1", false),
+        ("KAFKA_CFG_ZOOKEEPER_CONNECT=zk:2181", false),
+        ("", false),
+    ] {
+        assert_eq!(!check(variables, &[], &[]).extras.fitted_keys.is_empty(), is_fitted, "{variables}");
+    }
+}
+
+#[test]
 fn three_replicas_of_transactions_need_two_in_sync() {
     check("KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=3", &[], &["transaction.state.log.min.isr=2"]);
 }

@@ -110,6 +110,11 @@ fn the_commands_cure_risky_replicas_and_configs() {
     }
     until_findings(&servers, &[]);
 
+    nodes.run("topics --create --topic __transaction_state --replica-assignment 1:3 --config min.insync.replicas=1");
+    cure(&until_findings(&servers, &["internal-topic-two-replicas"]).report.findings[0].commands);
+    nodes.run("configs --alter --topic __transaction_state --add-config min.insync.replicas=2");
+    until_findings(&servers, &[]);
+
     nodes.run("topics --create --topic eastern --replica-assignment 1:2 --config min.insync.replicas=1");
     let diagnosis = until_findings(&servers, &["replicas-in-one-rack"]);
     assert_evidence(&diagnosis, "replicas-in-one-rack", "eastern-0 is on 1, 2, all in rack east");

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 
 use crate::delegation_token::DelegationToken;
 use crate::record::{Record, UserScramCredentialRecord};
@@ -18,6 +19,15 @@ impl ScramImage {
     /// The credential of a user for a mechanism.
     pub fn get(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         self.by_user.get(&(Arc::from(user), mechanism))
+    }
+
+    /// The users and mechanisms that have a credential now, and had none `before`.
+    pub fn added_since(&self, before: &Self) -> Vec<(Arc<str>, ScramMechanism)> {
+        let added = before.by_user.diff(&self.by_user).filter_map(|item| match item {
+            DiffItem::Add(key, _) => Some(key.clone()),
+            DiffItem::Update { .. } | DiffItem::Remove(..) => None,
+        });
+        added.collect()
     }
 
     /// The user of each credential, sorted. A user with two credentials comes twice.

@@ -48,9 +48,14 @@ fn judge_leaders(seen: &mut Observations, layout: &Layout) {
 
 fn judge_factors(seen: &mut Observations, layout: &Layout) {
     let brokers = layout.broker_count();
-    for (name, topic) in layout.topics.iter().filter(|(_, topic)| brokers > 1 && topic.replication_factor() == 1) {
-        let kind = if topic.is_internal { &kinds::INTERNAL_TOPIC_ONE_REPLICA } else { &kinds::TOPIC_ONE_REPLICA };
-        let evidence = format!("{name} has 1 replica, and there are {brokers} brokers");
+    for (name, topic) in layout.topics.iter().filter(|(_, topic)| brokers > topic.replication_factor()) {
+        let (kind, replicas) = match (topic.replication_factor(), topic.is_internal) {
+            (1, false) => (&kinds::TOPIC_ONE_REPLICA, "1 replica"),
+            (1, true) => (&kinds::INTERNAL_TOPIC_ONE_REPLICA, "1 replica"),
+            (2, true) => (&kinds::INTERNAL_TOPIC_TWO_REPLICAS, "2 replicas"),
+            _ => continue,
+        };
+        let evidence = format!("{name} has {replicas}, and there are {brokers} brokers");
         seen.add(kind, evidence, [replicate(name, brokers.min(3))]);
     }
 }

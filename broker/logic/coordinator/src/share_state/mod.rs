@@ -13,11 +13,13 @@ mod decide;
 mod key;
 pub mod record;
 mod request;
+mod resets;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataDelta;
 use milena_protocol::control_record::TransactionResult;
 use milena_protocol::messages::share_state::StateBatch;
@@ -25,6 +27,7 @@ use milena_protocol::{BrokenInvariant, Offset, invariant};
 
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 use record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
+use resets::Resets;
 
 pub use key::SharePartitionKey;
 pub use request::{StateError, StateReply, StateRequest, StateSummary, StoredState};
@@ -56,7 +59,19 @@ pub struct ShareStateShard {
     /// The offset after the last record that is not a snapshot of a sweep.
     changes_end: Offset,
     sweep: Option<Sweep>,
+    resets: Resets,
     weight: usize,
+}
+
+/// A change that is not in the log.
+#[derive(Clone, Debug)]
+pub enum ShareStateSoft {
+    /// The shard was loaded at this time.
+    Loaded(Millis),
+    /// A share-partition was initialized or deleted at this time.
+    Reset(SharePartitionKey, Millis),
+    /// The next sweep is planned.
+    Sweep(Sweep),
 }
 
 /// The next sweep.
@@ -103,15 +118,16 @@ impl ShareStateShard {
 
     fn next_sweep(&self, at: At<'_>) -> Outcome<Self> {
         let due = at.now + Millis::from(at.settings.cold_snapshot_interval_ms);
-        Outcome { soft: vec![Sweep { due, below: self.changes_end }], ..Outcome::default() }
+        Outcome { soft: vec![ShareStateSoft::Sweep(Sweep { due, below: self.changes_end })], ..Outcome::default() }
     }
 }
 
 impl Shard for ShareStateShard {
-    type Request = (SharePartitionKey, StateRequest);
+    /// A request from another broker comes with the earliest time at which it can have been sent.
+    type Request = (SharePartitionKey, StateRequest, Option<Millis>);
     type Reply = Result<StateReply, StateError>;
     type Record = ShareStateRecord;
-    type Soft = Sweep;
+    type Soft = ShareStateSoft;
     type Effect = std::convert::Infallible;
     type Settings = ShareStateSettings;
 
@@ -119,9 +135,16 @@ impl Shard for ShareStateShard {
         Self::default()
     }
 
-    fn decide(&self, at: At<'_>, _: Ticket, (key, request): Self::Request) -> Outcome<Self> {
+    fn decide(&self, at: At<'_>, _: Ticket, (key, request, sent_after): Self::Request) -> Outcome<Self> {
+        let is_reset = matches!(request, StateRequest::Initialize { .. } | StateRequest::Delete);
+        let is_change = is_reset || matches!(request, StateRequest::Write(_));
+        if is_change && sent_after.is_some_and(|sent_after| sent_after <= self.resets.latest(&key)) {
+            return Outcome::reply(Err(ResponseError::CoordinatorNotAvailable.into()));
+        }
+
+        let soft = if is_reset { vec![ShareStateSoft::Reset(key.clone(), at.now)] } else { Vec::new() };
         match self.answer(at, key, request) {
-            Ok((reply, record)) => Outcome { records: record.into_iter().collect(), ..Outcome::reply(Ok(reply)) },
+            Ok((reply, record)) => Outcome { records: record.into_iter().collect(), soft, ..Outcome::reply(Ok(reply)) },
             Err(error) => Outcome::reply(Err(error)),
         }
     }
@@ -172,8 +195,15 @@ impl Shard for ShareStateShard {
         }
     }
 
-    fn apply_soft(&mut self, sweep: Sweep) {
-        self.sweep = Some(sweep);
+    fn apply_soft(&mut self, soft: ShareStateSoft) {
+        match soft {
+            ShareStateSoft::Loaded(now) => self.resets.on_loaded(now),
+            ShareStateSoft::Reset(key, now) => self.resets.note(&key, now),
+            ShareStateSoft::Sweep(sweep) => {
+                self.sweep = Some(sweep);
+                self.resets.compact();
+            }
+        }
     }
 
     /// This topic has no transactional records.
@@ -185,7 +215,9 @@ impl Shard for ShareStateShard {
     }
 
     fn loaded(&self, at: At<'_>) -> Outcome<Self> {
-        self.next_sweep(at)
+        let mut outcome = self.next_sweep(at);
+        outcome.soft.push(ShareStateSoft::Loaded(at.now));
+        outcome
     }
 
     fn deadline(&self) -> Option<Millis> {

@@ -66,7 +66,7 @@ fn write((state_epoch, leader_epoch): (i32, i32), start_offset: Offset, batches:
 
 fn ask(states: &mut States, partition: i32, request: StateRequest) -> Result<StateReply, ResponseError> {
     let key = SharePartitionKey { group: "g".into(), topic_id: TOPIC, partition };
-    states.call((key, request)).map_err(|refusal| refusal.error)
+    states.call((key, request, None)).map_err(|refusal| refusal.error)
 }
 
 /// Replays the log from `offset` on into a new shard.
@@ -74,6 +74,31 @@ fn reload_from(states: &mut States, offset: Offset) {
     let cut = states.log.drain(..offset as usize).collect::<Vec<_>>();
     states.reload();
     states.log.splice(..0, cut);
+}
+
+/// A proxy delivered a deletion after the group had been initialized again, and an initialization after the deletion.
+#[test]
+fn a_change_that_may_be_older_than_the_last_reset_is_refused() {
+    let key = SharePartitionKey { group: "g".into(), topic_id: TOPIC, partition: 0 };
+    let meanwhile: [fn(&mut States); 3] =
+        [|_| {}, |states| _ = states.advance(2 * SWEEP_MS), |states| _ = states.reload()];
+    for (reset, start_offset) in [(initialize(1, 7), 7), (StateRequest::Delete, -1)] {
+        for event in meanwhile {
+            let mut states = states();
+            states.advance(10);
+            let sent_after = Some(states.now);
+            ask(&mut states, 0, reset.clone()).unwrap();
+            event(&mut states);
+
+            for late in [initialize(1, 3), write((1, 0), 9, &[]), StateRequest::Delete] {
+                let refusal = states.call((key.clone(), late, sent_after)).unwrap_err();
+                assert_eq!(refusal.error, ResponseError::CoordinatorNotAvailable);
+            }
+            assert_eq!(ask(&mut states, 0, StateRequest::Summary).unwrap().summary.start_offset, start_offset);
+            states.advance(1);
+            states.call((key.clone(), initialize(1, 3), Some(states.now))).unwrap();
+        }
+    }
 }
 
 #[test]

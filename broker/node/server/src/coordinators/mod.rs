@@ -26,7 +26,6 @@ mod runtime;
 mod share_groups;
 mod share_states;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_config::LiveConfig;
@@ -36,7 +35,6 @@ use milena_coordinator::group::request::Initialization;
 use milena_coordinator::share_state::ShareStateShard;
 use milena_coordinator::transaction::TransactionShard;
 use milena_coordinator::transaction::request::TransactionEffect;
-use milena_metadata::decide::AutoCreateTopics;
 use milena_protocol::Codec;
 use milena_replica::brokers::Brokers;
 use milena_replica::replica::Replicas;
@@ -44,6 +42,7 @@ use milena_storage::env::Env;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
+use crate::auto_creation::AutoCreation;
 use effects::Effects;
 use elsewhere::Elsewhere;
 
@@ -85,14 +84,14 @@ pub struct Coordinators {
 
 impl Coordinators {
     /// Coordinators that lead nothing yet.
-    pub fn new(
+    pub(crate) fn new(
         replicas: &Arc<Replicas>,
         live: &Arc<LiveConfig>,
         env: &Env,
         producer_ids: ProducerIds,
         brokers: Arc<Brokers>,
         controller: &Controller,
-        static_config: &BTreeMap<String, String>,
+        auto_creation: Arc<AutoCreation>,
     ) -> Self {
         let memory = Memory::of_this_process();
         let (effects, initializations) = mpsc::unbounded_channel();
@@ -144,7 +143,7 @@ impl Coordinators {
             Arc::clone(&brokers),
             Arc::clone(replicas),
             controller.clone(),
-            AutoCreateTopics::new(vec![SHARE_GROUPS_TOPIC.into()], static_config),
+            auto_creation,
             live.settings().is_share_state_stored,
         );
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));

@@ -13,15 +13,16 @@ use milena_controller::Controller;
 use milena_coordinator::share_state::{
     SharePartitionKey, ShareStateShard, StateError, StateReply, StateRequest, StateSummary, StoredState,
 };
-use milena_metadata::decide::{AutoCreateTopics, SHARE_GROUPS_TOPIC};
+use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_protocol::Offset;
 use milena_protocol::messages::share_state::WritePartition;
 use milena_replica::brokers::Brokers;
 use milena_replica::replica::Replicas;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::batches::Batches;
 use super::runtime::Runtime;
+use crate::auto_creation::AutoCreation;
 use remote::StateSender;
 
 /// A call begins no attempt after this time. It is long enough for the failover of a dead coordinator.
@@ -44,7 +45,7 @@ pub struct ShareStates {
     remote: Arc<Batches<StateSender>>,
     replicas: Arc<Replicas>,
     controller: Controller,
-    topic: AutoCreateTopics,
+    auto_creation: Arc<AutoCreation>,
     creation: tokio::sync::Mutex<Creation>,
 }
 
@@ -60,7 +61,7 @@ impl ShareStates {
         brokers: Arc<Brokers>,
         replicas: Arc<Replicas>,
         controller: Controller,
-        topic: AutoCreateTopics,
+        auto_creation: Arc<AutoCreation>,
         is_stored: bool,
     ) -> Arc<Self> {
         if !is_stored {
@@ -78,7 +79,7 @@ impl ShareStates {
             remote,
             replicas,
             controller,
-            topic,
+            auto_creation,
             creation: Default::default(),
         })
     }
@@ -141,10 +142,10 @@ impl ShareStates {
         let name = key.to_string();
         let broker = self.local.coordinator_of(&name).ok_or(ResponseError::CoordinatorNotAvailable)?;
         if broker == self.broker_id {
-            return self.local.ask(&name, (key.clone(), request)).await.settled().await?;
+            return self.local.ask(&name, (key.clone(), request, None)).await.settled().await?;
         }
-        let asked = self.remote.ask(broker, (key.clone(), request));
-        let answer = timeout(self.local.commit_timeout() + NETWORK_TIME, asked).await;
+        let deadline = Instant::now() + self.local.commit_timeout() + NETWORK_TIME;
+        let answer = timeout_at(deadline, self.remote.ask(broker, (key.clone(), request, deadline))).await;
         answer.ok().flatten().ok_or(ResponseError::CoordinatorNotAvailable)?
     }
 
@@ -173,7 +174,8 @@ impl ShareStates {
             return;
         }
 
-        let submitted = self.controller.submit(self.topic.clone(), Instant::now() + PATIENCE).await;
+        let request = self.auto_creation.request(vec![SHARE_GROUPS_TOPIC.into()]).await;
+        let submitted = self.controller.submit(request, Instant::now() + PATIENCE).await;
         creation.last_attempt = Some(Instant::now());
         let Ok(submitted) = submitted else { return };
         self.replicas.applied(submitted.offset).await;

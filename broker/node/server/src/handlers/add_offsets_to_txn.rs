@@ -28,6 +28,9 @@ pub(super) async fn handle(
     if let Err(error) = allowed {
         return Answer::Now(AddOffsetsToTxnResponse::default().with_error_code(error.code()));
     }
+
+    // Clients look for the group's coordinator only after this request has succeeded.
+    context.node.ensure_internal_topic(OFFSETS_TOPIC).await;
     let coordinators = &context.node.coordinators;
     let Some(partition) = coordinators.groups.partition_of(&context.node.image(), &request.group_id) else {
         let error = ResponseError::CoordinatorNotAvailable;

@@ -13,6 +13,7 @@ use kafka_protocol::protocol::Encodable;
 
 use milena_metadata::image::{KRAFT_VERSION, SUPPORTED_FEATURES};
 use milena_protocol::messages::api_versions::{ApiVersionsRequest, response_version};
+use milena_replica::brokers::SOFTWARE_NAME;
 
 use super::context::{Context, EndpointType, Head};
 use super::support::outcome::HasOutcome as _;
@@ -38,6 +39,9 @@ fn respond(context: &Context<'_>, request: &ApiVersionsRequest) -> ApiVersionsRe
     let is_checked = context.connection.endpoint_type == EndpointType::Broker && !context.is_before_login();
     if is_checked && request.is_misrouted(&context.node.cluster_id, context.node.id) {
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
+    }
+    if request.cluster_id.is_some() && request.client_software_name.as_str() == SOFTWARE_NAME {
+        *context.connection.state.peer_answered_at.lock() = Some(context.node.clock.monotonic());
     }
 
     let image = context.node.image();

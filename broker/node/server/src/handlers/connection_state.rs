@@ -20,6 +20,8 @@ pub struct ConnectionState {
     pub(crate) connected: Arc<Connected>,
     pub(super) share_sessions: OnceLock<SessionOwner>,
     pub(super) fetch_session: Mutex<HiddenSession>,
+    /// Only for another broker: the time of a recent response. A broker awaits each response, so it sends its next request after this.
+    pub(super) peer_answered_at: Mutex<Option<Duration>>,
 }
 
 impl ConnectionState {
@@ -31,6 +33,7 @@ impl ConnectionState {
             refusals: Mutex::default(),
             share_sessions: OnceLock::new(),
             fetch_session: Mutex::default(),
+            peer_answered_at: Mutex::default(),
         }
     }
 

@@ -50,10 +50,8 @@ pub(super) async fn handle(
         SHARE => Some(SHARE_GROUPS_TOPIC),
         _ => None,
     };
-    if let Some(topic) = topic.filter(|topic| context.node.image().topics.by_name(topic).is_none())
-        && allowed.iter().any(Result::is_ok)
-    {
-        context.node.create_topics_automatically(vec![topic.to_owned()], None).await;
+    if let Some(topic) = topic.filter(|_| allowed.iter().any(Result::is_ok)) {
+        context.node.ensure_internal_topic(topic).await;
     }
     let image = context.node.image();
     let found = |index: usize| allowed[index].and_then(|()| find(context, &image, request.key_type, &keys[index]));

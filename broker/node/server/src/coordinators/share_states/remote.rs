@@ -20,6 +20,7 @@ use milena_protocol::messages::share_state::{
     WriteShareGroupStateRequest, WriteTopic,
 };
 use milena_replica::brokers::Brokers;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::coordinators::batches::Sender;
@@ -33,25 +34,29 @@ type Answers = BTreeMap<SharePartitionKey, Answer>;
 pub(super) struct StateSender(pub(super) Arc<Brokers>);
 
 impl Sender for StateSender {
-    type Question = (SharePartitionKey, StateRequest);
+    /// With the time at which the caller gives up. A request that was sent later could follow the caller's retry.
+    type Question = (SharePartitionKey, StateRequest, Instant);
     type Answer = Answer;
 
-    fn key((key, _): &Self::Question) -> i64 {
+    fn key((key, ..): &Self::Question) -> i64 {
         let mut hasher = std::hash::DefaultHasher::new();
         key.hash(&mut hasher);
         hasher.finish() as i64
     }
 
     async fn send(&self, broker: i32, questions: Vec<Self::Question>) -> Vec<Answer> {
-        let (mut keys, mut groups) = (Vec::new(), BTreeMap::<Arc<str>, Requests>::new());
-        for (key, request) in questions {
-            groups.entry(Arc::clone(&key.group)).or_default().add(&key, request);
+        let (mut keys, mut groups) = (Vec::new(), BTreeMap::<Arc<str>, (Requests, Instant)>::new());
+        for (key, request, deadline) in questions {
+            let group = groups.entry(Arc::clone(&key.group));
+            let (requests, earliest) = group.or_insert_with(|| (Requests::default(), deadline));
+            requests.add(&key, request);
+            *earliest = deadline.min(*earliest);
             keys.push(key);
         }
 
         let mut asked = Vec::new();
-        for (group, requests) in groups {
-            asked.push(Box::pin(self.ask_group(broker, group, requests)));
+        for (group, (requests, deadline)) in groups {
+            asked.push(Box::pin(self.ask_group(broker, group, requests, deadline)));
         }
         let answers: Vec<Answers> = stream::iter(asked).buffer_unordered(GROUPS_AT_ONCE).collect().await;
 
@@ -100,7 +105,7 @@ impl Requests {
 
 impl StateSender {
     /// A share-partition whose request failed has no answer.
-    async fn ask_group(&self, broker: i32, group: Arc<str>, requests: Requests) -> Answers {
+    async fn ask_group(&self, broker: i32, group: Arc<str>, requests: Requests, deadline: Instant) -> Answers {
         let group_id = || StrBytes::from_string(group.to_string());
         let mut answers = Answers::new();
         let mut note = |topic_id: Uuid, partition: i32, error_code: i16, message: Option<&str>, reply: StateReply| {
@@ -112,7 +117,7 @@ impl StateSender {
         macro_rules! exchange {
             ($request:expr, $reply:expr) => {
                 let request = $request;
-                let response = if request.topics.is_empty() { None } else { self.ask(broker, request).await };
+                let response = if request.topics.is_empty() { None } else { self.ask(broker, request, deadline).await };
                 for topic in response.into_iter().flat_map(|response| response.results) {
                     for row in &topic.partitions {
                         note(topic.topic_id, row.partition, row.error_code, row.error_message.as_deref(), $reply(row));
@@ -135,11 +140,11 @@ impl StateSender {
         answers
     }
 
-    async fn ask<R: Request + Send + Sync>(&self, broker: i32, request: R) -> Option<R::Response> {
+    async fn ask<R: Request + Send + Sync>(&self, broker: i32, request: R, deadline: Instant) -> Option<R::Response> {
         let asked = async {
             let (version, mut body) = (R::VERSIONS.max, BytesMut::new());
             request.encode(&mut body, version).map_err(io::Error::other)?;
-            let mut answer = self.0.ask(broker, R::KEY, version, &body).await?;
+            let mut answer = self.0.ask_before(Some(deadline), broker, R::KEY, version, &body).await?;
             R::Response::decode(&mut answer, version).map_err(io::Error::other)
         };
         let note = |error: &io::Error| {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
+use milena_coordinator::Millis;
 use milena_coordinator::share_state::{SharePartitionKey, StateError, StateReply, StateRequest};
 use uuid::Uuid;
 
@@ -63,6 +64,9 @@ pub(crate) async fn ask_share_coordinator(
         }
     }
     let answers = side_by_side(requests.into_iter().collect(), |(key, request)| ask(context, key, request)).await;
+    if let Some(answered_at) = &mut *context.connection.state.peer_answered_at.lock() {
+        *answered_at = context.node.clock.monotonic();
+    }
 
     let mut topics = BTreeMap::<Uuid, Vec<Row>>::new();
     for (topic_id, row) in answers {
@@ -80,7 +84,8 @@ async fn ask(context: &Context<'_>, key: SharePartitionKey, request: StateReques
         StateRequest::Delete => "delete share group state",
     };
     let (topic_id, partition, name) = (key.topic_id, key.partition, key.to_string());
-    let answer = context.node.coordinators.share_coordinator.ask(&name, (key, request)).await;
+    let sent_after = context.connection.state.peer_answered_at.lock().map(|time| time.as_millis() as Millis);
+    let answer = context.node.coordinators.share_coordinator.ask(&name, (key, request, sent_after)).await;
     drop(name);
 
     let answer = answer.settled().await.unwrap_or_else(|error| {
