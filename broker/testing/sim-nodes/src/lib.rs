@@ -27,6 +27,7 @@ mod plain;
 mod planted;
 mod process;
 mod produce;
+mod proxy;
 mod recreation;
 mod share;
 mod simulation;

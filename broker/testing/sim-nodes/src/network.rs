@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use crate::checks::promises::{End, Tap};
+use crate::checks::promises::{Delay, End, Tap};
 use crate::trouble::Trouble;
 use crate::wire::Wire;
 use crate::world::{Capacity, World, nearly};
@@ -243,8 +243,11 @@ impl AsyncWrite for Connected {
             ready!(if this.side == 0 { there.poll_room(task, back) } else { back.poll_room(task, there) })?
         };
         let bytes = &bytes[..room.min(bytes.len())];
-        let stall = this.tap.as_mut().map(|tap| tap.on_written(bytes)).unwrap_or_default();
-        this.write(|wire| wire.send(bytes, stall));
+        let Delay { time, breaks_connection } = this.tap.as_mut().map(|tap| tap.on_written(bytes)).unwrap_or_default();
+        this.write(|wire| wire.send(bytes, time));
+        if breaks_connection {
+            this.link.lock()[1 - this.side].reset();
+        }
         Poll::Ready(Ok(bytes.len()))
     }
 

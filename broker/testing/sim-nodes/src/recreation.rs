@@ -1,10 +1,11 @@
 //! Creates a topic, writes to it, deletes it, and begins again. Each life of the topic keeps its own records and has no others.
 //!
-//! Requests name the topic by its id, so that a late one cannot act on the next life.
+//! Requests name the topic by its id, so that a client's late one cannot act on the next life. Only [`by_name`] does not.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -17,9 +18,10 @@ use crate::checks::stored;
 use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::history::Batch;
-use crate::plain;
+use crate::{plain, process};
 
 const TOPIC: &str = "recreated";
+const LIFE_BY_NAME: Duration = Duration::from_secs(3);
 const BATCHES_MAX: usize = 12;
 const PAUSE_MS_MAX: u64 = 200;
 
@@ -59,6 +61,28 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
         delete(&cluster, &mut client, id).await;
         deleted.insert(id);
+    }
+}
+
+/// Deletes another topic by its name, and creates it again. A late copy of the broker's request must not delete the new topic.
+pub(crate) async fn by_name(cluster: Arc<Cluster>) {
+    const NAME: &str = "deleted-by-name";
+    let mut client = Client::new(cluster.world.brokers, NAME);
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![client.topic_name()]).with_timeout_ms(4_000);
+    while !cluster.trouble_left().is_zero() {
+        client.create_topic(1, &[]).await;
+        sleep(LIFE_BY_NAME).await;
+        let deadline = process::now() + cluster.trouble_left() + cluster.world.patience() * 2;
+        while cluster.image().is_none_or(|image| image.topics.by_name(NAME).is_none()) {
+            assert!(process::now() < deadline, "a late request has deleted the topic {NAME}");
+            sleep(LOOK_AGAIN).await;
+        }
+
+        let answer: io::Result<DeleteTopicsResponse> = client.ask_any(ApiKey::DeleteTopics, 5, &request).await;
+        if !answer.is_ok_and(|answer| answer.responses[0].error_code == 0) {
+            // This deletion may still take effect.
+            return;
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
     administrator, aim, checks, configs, consume, faults, large, offsets, operator, past, plain, process, produce,
-    recreation, share, spanning, store, tiering, topics, transactions,
+    proxy, recreation, share, spanning, store, tiering, topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -51,6 +51,9 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     milena_net::socket::replace(Box::new(Simulated([(CLIENTS, Arc::clone(&world))].into())));
     milena_object_store::replace(Arc::new(store::Simulated));
     let calm_at = patience * TROUBLE + aim::time_alone(&world);
+    if world.has(Kind::LateRequests) {
+        proxy::run_until(calm_at);
+    }
     let cluster = Cluster::new(world, History::of(PRODUCERS as usize), calm_at);
     let mut clients = Host::start(CLIENTS, outside(Arc::clone(&cluster)));
 
@@ -117,6 +120,12 @@ async fn outside(cluster: Arc<Cluster>) {
         }
         if world.has(Kind::Recreations) {
             clients.start("recreations", recreation::run(shared()));
+        }
+        if world.has(Kind::LateRequests) {
+            clients.start("deletions", recreation::by_name(shared()));
+        }
+        if world.has(Kind::LateRequests) && world.has(Kind::ShareGroups) {
+            clients.start("resets", share::resets::run(shared()));
         }
         if world.has(Kind::LargePartitions) {
             tokio::spawn(checks::replicas::run(shared()));

@@ -85,6 +85,8 @@ pub(crate) enum Kind {
     Tiering,
     /// A follower's fetch takes few batches, so leaders send ahead after each pause.
     SmallFetches,
+    /// A proxy between the nodes delivers requests after their senders have closed the connection.
+    LateRequests,
     /// Links have little bandwidth, and connections have small buffers.
     NarrowLinks,
     /// A process is paused, while its clocks and its sockets go on.
@@ -275,6 +277,7 @@ impl World {
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
             Kind::SmallFetches => seed % 7 >= 4,
+            Kind::LateRequests => !choice.mirror && seed % 7 % 3 == 2,
             Kind::Scrubs => !choice.mirror && seed.is_multiple_of(3),
             Kind::Damage => !choice.mirror && seed % 6 == 3,
             Kind::Standby => choice.mirror && seed % 3 == 2,

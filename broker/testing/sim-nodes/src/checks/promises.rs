@@ -22,8 +22,8 @@ use tokio::time::sleep;
 pub(crate) use self::controller::on_start;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::files::CONTROLLER_PORT;
-use crate::host;
 use crate::world::Kind;
+use crate::{host, proxy};
 
 /// The metadata that nodes have shown, by site and offset.
 static IMAGES: Mutex<BTreeMap<(i32, i64), Arc<MetadataImage>>> = Mutex::new(BTreeMap::new());
@@ -55,6 +55,14 @@ fn image_up_to(offset: i64) -> Option<Arc<MetadataImage>> {
 pub(crate) enum End {
     Caller,
     Called,
+}
+
+/// How a [trap](crate::trap) or the [proxy] delays bytes that a node writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Delay {
+    pub(crate) time: Duration,
+    /// The writer loses its connection at once, but the bytes still arrive.
+    pub(crate) breaks_connection: bool,
 }
 
 /// Sees the bytes that a node reads and writes on one connection.
@@ -96,11 +104,18 @@ impl Tap {
         }
     }
 
-    /// Returns how long a [trap](crate::trap) delays these bytes.
-    pub(crate) fn on_written(&mut self, bytes: &[u8]) -> Duration {
-        let mut stall = Duration::ZERO;
+    pub(crate) fn on_written(&mut self, bytes: &[u8]) -> Delay {
+        let mut delay = Delay::default();
         self.written.0.extend_from_slice(bytes);
         for frame in &mut self.written {
+            let api_key = match self.protocol {
+                Protocol::Broker(_) => frame.clone().try_get_i16().ok(),
+                Protocol::Controller(_) => controller::split_operation(&frame).map(|(api_key, _)| api_key),
+            };
+            if let Some(time) = api_key.and_then(proxy::delay) {
+                delay = Delay { time, breaks_connection: true };
+            }
+
             let was_waiting = std::mem::replace(&mut self.is_waiting, true);
             match &mut self.protocol {
                 Protocol::Broker(follower) if frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes()) => {
@@ -108,7 +123,7 @@ impl Tap {
                     continue;
                 }
                 Protocol::Broker(_) => {}
-                Protocol::Controller(peer) => stall += peer.on_written(&frame),
+                Protocol::Controller(peer) => delay.time += peer.on_written(&frame),
             }
             // Nodes match answers by their order. A node that gives a request up must give the connection up too.
             let (host, start) = (host::current(), &frame[..frame.len().min(16)]);
@@ -117,7 +132,7 @@ impl Tap {
                 "node {host} sends {start:?} while its last request on that connection has no answer"
             );
         }
-        stall
+        delay
     }
 }
 

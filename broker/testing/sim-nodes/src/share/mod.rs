@@ -2,6 +2,7 @@
 
 mod ledger;
 mod member;
+pub(crate) mod resets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

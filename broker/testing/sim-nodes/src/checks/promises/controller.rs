@@ -87,14 +87,20 @@ fn change_of_in_sync(frame: &Bytes) -> Option<(Sender, u64)> {
     Some(((host::of(request.broker_id.0), request.broker_epoch), number))
 }
 
-/// The request in a frame, if the frame is an operation of this kind.
-fn operation<T: Request>(frame: &Bytes) -> Option<T> {
+/// The API key and the rest of a frame, if the frame is an operation.
+pub(super) fn split_operation(frame: &Bytes) -> Option<(i16, Bytes)> {
     let mut rest = frame.clone();
     rest.try_get_u8().ok().filter(|kind| *kind == SUBMIT)?;
     let (_timeout_ms, length) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
-    if length as usize != rest.len() || rest.try_get_i16().ok()? != T::KEY {
+    if length as usize != rest.len() {
         return None;
     }
+    Some((rest.try_get_i16().ok()?, rest))
+}
+
+/// The request in a frame, if the frame is an operation of this kind.
+fn operation<T: Request>(frame: &Bytes) -> Option<T> {
+    let (_, mut rest) = split_operation(frame).filter(|(api_key, _)| *api_key == T::KEY)?;
     let (_asked_version, version) = (rest.get_i16(), rest.get_i16());
     Some(T::decode(&mut rest, version).expect("a node has encoded it"))
 }
