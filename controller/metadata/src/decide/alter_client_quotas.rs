@@ -22,23 +22,23 @@ type Parts<'a> = BTreeMap<&'a str, Option<&'a str>>;
 
 pub(super) fn decide(context: &Context<'_>, request: &AlterClientQuotasRequest) -> Decision {
     let mut records = Vec::new();
-    let mut outcomes = BTreeMap::new();
+    let mut outcomes: BTreeMap<Parts<'_>, (BTreeSet<&str>, _)> = BTreeMap::new();
     for entry in &request.entries {
         let parts: Parts<'_> =
             entry.entity.iter().map(|part| (part.entity_type.as_str(), part.entity_name.as_deref())).collect();
-        let keys: BTreeSet<_> = entry.ops.iter().map(|change| &change.key).collect();
-        let outcome = if outcomes.contains_key(&parts) || keys.len() < entry.ops.len() {
-            Err(duplicate(&parts))
-        } else {
-            alter(context.image, &parts, &entry.ops).map(|made| records.extend(made))
-        };
-        outcomes.insert(parts, outcome);
+        // As in Kafka with ZooKeeper, an entity may have one entry for each key.
+        let (keys, outcome) = outcomes.entry(parts.clone()).or_insert((BTreeSet::new(), Ok(())));
+        if !entry.ops.iter().all(|change| keys.insert(&change.key)) {
+            *outcome = Err(duplicate(&parts));
+        } else if outcome.is_ok() {
+            *outcome = alter(context.image, &parts, &entry.ops).map(|made| records.extend(made));
+        }
     }
     let whole = check_security_records(context.image).and(check_record_count(records.len()));
     if request.validate_only || whole.is_err() {
         records.clear();
     }
-    let entries = outcomes.into_iter().map(|(parts, outcome)| row(parts, whole.clone().and(outcome))).collect();
+    let entries = outcomes.into_iter().map(|(parts, (_, outcome))| row(parts, whole.clone().and(outcome))).collect();
     let response = AlterClientQuotasResponse::default().with_entries(entries);
     Decision { records, response: Response::AlterClientQuotas(response) }
 }

@@ -9,10 +9,11 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
+use crate::image::ConfigResourceType;
 use crate::record::Record;
 
 use super::answer::ApiError;
-use super::config_change::{check, check_shape, decide_each, records};
+use super::config_change::{MIN_INSYNC_REPLICAS, check, check_shape, decide_each, records};
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AlterConfigsRequest) -> Decision {
@@ -39,6 +40,10 @@ fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_twice: bool) -
     let resource = check_shape(wanted.resource_type, &wanted.resource_name, is_twice, &keys)?;
     let mut changes: BTreeMap<Arc<str>, Option<Arc<str>>> =
         context.image.configs.get(&resource).keys().map(|key| (Arc::clone(key), None)).collect();
+    // Eligible leader replicas need this default of the cluster, of which an application of Kafka 3 does not know.
+    if resource.resource_type == ConfigResourceType::Broker && context.image.features.elr_enabled() {
+        changes.remove(MIN_INSYNC_REPLICAS);
+    }
     for config in &wanted.configs {
         changes.insert(Arc::from(config.name.as_str()), config.value.as_deref().map(Arc::from));
     }

@@ -1,9 +1,8 @@
-//! AlterUserScramCredentials (key 51): sets or deletes one credential for each user (KIP-554).
+//! AlterUserScramCredentials (key 51): sets or deletes credentials, all or none for each user (KIP-554).
 //!
-//! As in `ScramControlManager`, a user that is named twice gets an error, even with two different mechanisms.
+//! As in Kafka with ZooKeeper, a request may set both mechanisms of a user, or delete both. Kafka 4 refuses that.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -24,14 +23,8 @@ pub(super) fn decide(context: &Context<'_>, request: &AlterUserScramCredentialsR
     let upsertions = request.upsertions.iter().map(|upsertion| (&upsertion.name, upsert(context.image, upsertion)));
     let mut outcomes = BTreeMap::new();
     for (user, outcome) in deletions.chain(upsertions) {
-        match outcomes.entry(user) {
-            Entry::Vacant(first) => _ = first.insert(outcome),
-            Entry::Occupied(mut earlier) if earlier.get().is_ok() => {
-                let message = "A user credential cannot be altered twice in the same request";
-                *earlier.get_mut() = Err(ApiError::new(ResponseError::DuplicateResource, message));
-            }
-            Entry::Occupied(_) => {}
-        }
+        let earlier = outcomes.remove(user).unwrap_or(Ok(Vec::new()));
+        outcomes.insert(user, earlier.and_then(|earlier| joined(earlier, outcome)));
     }
     let results = outcomes.iter().map(|(user, outcome)| {
         let row = AlterUserScramCredentialsResult::default().with_user((*user).clone());
@@ -41,8 +34,25 @@ pub(super) fn decide(context: &Context<'_>, request: &AlterUserScramCredentialsR
         }
     });
     let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
-    let records = outcomes.into_values().flatten().collect();
+    let records = outcomes.into_values().flatten().flatten().collect();
     Decision { records, response: Response::AlterUserScramCredentials(response) }
+}
+
+/// Adds a change to the earlier ones of the same user.
+fn joined(mut records: Vec<Record>, next: Result<Record, ApiError>) -> Result<Vec<Record>, ApiError> {
+    use Record::{RemoveUserScramCredential as Delete, UserScramCredential as Set};
+
+    let fits = |earlier: &Record| match (earlier, &next) {
+        (Set(earlier), Ok(Set(next))) => earlier.mechanism != next.mechanism,
+        (Delete { mechanism: earlier, .. }, Ok(Delete { mechanism: next, .. })) => earlier != next,
+        (_, next) => next.is_err(),
+    };
+    if !records.iter().all(fits) {
+        let message = "A user credential cannot be altered twice in the same request";
+        return Err(ApiError::new(ResponseError::DuplicateResource, message));
+    }
+    records.push(next?);
+    Ok(records)
 }
 
 fn delete(image: &MetadataImage, deletion: &ScramCredentialDeletion) -> Result<Record, ApiError> {

@@ -17,7 +17,7 @@ use super::Context;
 use super::answer::ApiError;
 use super::topic_name::{is_internal, validate_topic_name};
 
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// `Short.MAX_VALUE`: what fits the record's string.
 const MAX_VALUE_LENGTH: usize = 32_767;
 

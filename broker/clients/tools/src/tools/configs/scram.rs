@@ -20,7 +20,7 @@ pub(super) fn is_mechanism(key: &str) -> bool {
     ScramMechanism::from_name(key).is_some()
 }
 
-/// The requests for these changes of a user's credentials. A broker accepts only one change of a user in each.
+/// The requests for these changes of a user's credentials. Kafka 4 accepts only one change of a user in each.
 pub(super) fn requests(user: &str, changes: &Changes) -> Result<Vec<AlterUserScramCredentialsRequest>, End> {
     if user.is_empty() {
         return Err(End::failed(
