@@ -118,6 +118,21 @@ impl<'a> Context<'a> {
         assert!(previous.is_none(), "the step {step} was recorded twice");
     }
 
+    /// Whether the cluster is Milena, and not Apache Kafka.
+    pub(crate) fn is_milena(&self) -> bool {
+        matches!(self.cluster.program(), crate::cluster::Program::Milena(_))
+    }
+
+    /// Records a value in which Milena differs from Kafka on purpose. A line in `deviations` allows any value, so this checks Milena's.
+    pub(crate) fn record_deviation<T: Into<Value>>(&mut self, step: &str, seen: T, in_milena: T) -> Outcome {
+        let (seen, in_milena) = (seen.into(), in_milena.into());
+        if self.is_milena() && seen != in_milena {
+            return Err(format!("{step} is {seen}, not {in_milena}").into());
+        }
+        self.record(step, seen);
+        Ok(())
+    }
+
     /// Records printed text, line by line.
     pub(crate) fn record_text(&mut self, step: impl Into<String>, text: &str) {
         self.record(step, text.lines().map(str::trim_end).collect());

@@ -27,9 +27,10 @@ pub(crate) const TOOLS: &[Tool] =
 /// A command line of one of our programs, and the tools without which it is skipped. A suite that lacks root says so itself.
 type Line = (&'static str, &'static [Tool]);
 
-/// The part `clients` has these scenarios. They need other clients than today's of Java and librdkafka, or start a Kafka or a worker.
+/// The part `clients` has these scenarios. They need other clients than today's of Java and librdkafka, or start a Kafka, a worker or many clusters.
 const OTHER_CLIENTS: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,4.3.1,kafka-python,logstash,shippers/,telegraf,\
-    kafkajs,secured/librdkafka,share_clients/librdkafka,streams/word-count,connect/,disk/*-of-*kafka,clients-during-moves";
+    kafkajs,secured/librdkafka,share_clients/librdkafka,streams/word-count,connect/,disk/*-of-*kafka,clients-during-moves,\
+    first_requests/java";
 
 const CLUSTERS: [Line; 3] = [
     ("compat cluster-faults --rounds 4 --faults 1", &[Librdkafka, Kafka]),

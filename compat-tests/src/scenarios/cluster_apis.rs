@@ -187,6 +187,7 @@ fn elect_leaders(context: &mut Context<'_>) -> Outcome {
         ask("unknown-topic", asked(Some(&[("elect-unknown", &[0])])))?;
         ask("unknown-partition", asked(Some(&[("elect", &[9])])))?;
         ask("empty", asked(Some(&[])))?;
+        ask("timeout-zero", asked(Some(&[("elect", &[0])])).with_timeout_ms(0))?;
         if version >= 1 {
             ask("unclean", asked(Some(&[("elect", &[0])])).with_election_type(1))?;
             ask("type-2", asked(Some(&[("elect", &[0])])).with_election_type(2))?;

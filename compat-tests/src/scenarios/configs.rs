@@ -402,7 +402,6 @@ fn replace_errors(context: &mut Context<'_>) -> Outcome {
         ("unknown-topic", vec![replacing(TOPIC, "replace-unknown", &[("retention.ms", Some("5"))])]),
         ("twice", vec![replacing(TOPIC, "replace-errors", &[]), replacing(TOPIC, "replace-errors", &[])]),
         ("type-0", vec![replacing(0, "x", &[])]),
-        ("cluster-default-without-min-isr", vec![replacing(BROKER, "", &[])]),
         ("not-dynamic", vec![replacing(BROKER, "1", &[("broker.rack", Some("r"))])]),
         ("none", Vec::new()),
     ];

@@ -19,8 +19,11 @@ mod connect;
 pub(crate) mod disk;
 mod features;
 mod fetch;
+mod first_requests;
+mod from_kafka_3;
 mod group_kinds;
 pub(crate) mod groups;
+mod invalid_bytes;
 mod java_clients;
 mod kcat;
 mod log_dirs;
@@ -159,6 +162,10 @@ pub(crate) fn all() -> Vec<Scenario> {
         transactions::coordinator::SCENARIOS,
         transactions::offsets::SCENARIOS,
         transactions::markers::SCENARIOS,
+        transactions::repeats::SCENARIOS,
+        first_requests::SCENARIOS,
+        from_kafka_3::SCENARIOS,
+        invalid_bytes::SCENARIOS,
         groups::old_versions::SCENARIOS,
         groups::clients::SCENARIOS,
         transactions::clients::SCENARIOS,

@@ -38,6 +38,9 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     // It assigns one replica to each new partition.
     shared("create_partitions/versions", partitions_versions).about_one_node(),
     shared("create_partitions/errors", partitions_errors),
+    shared("create_topics/timeout-zero", create_without_timeout),
+    shared("delete_topics/timeout-zero", delete_without_timeout),
+    shared("create_partitions/timeout-zero", grow_without_timeout),
 ];
 
 fn topic(name: &str) -> CreatableTopic {
@@ -77,8 +80,6 @@ fn create_versions(context: &mut Context<'_>) -> Outcome {
             "defaults",
             creating(vec![topic(&format!("{name}-d")).with_num_partitions(-1).with_replication_factor(-1)]),
         )?;
-        step("timeout-zero", creating(vec![topic(&format!("{name}-t"))]).with_timeout_ms(0))?;
-        step("timeout-negative", creating(vec![topic(&format!("{name}-t"))]).with_timeout_ms(-1))?;
         step("none", creating(Vec::new()))?;
         context.until_ready(&name, 1)?;
         context.ask(format!("v{version}:metadata"), &mut connection, 12, &metadata(&[&name, &format!("{name}-t")]))?;
@@ -254,12 +255,6 @@ fn delete_versions(context: &mut Context<'_>) -> Outcome {
     for version in 1..=6 {
         let name = format!("delete-v{version}");
         context.create_topic(&name, 2, &[])?;
-        context.ask(
-            format!("v{version}:timeout-zero"),
-            &mut connection,
-            version,
-            &deleting(version, &[&name]).with_timeout_ms(0),
-        )?;
         context.ask(format!("v{version}:deleted"), &mut connection, version, &deleting(version, &[&name]))?;
         context.ask(format!("v{version}:again"), &mut connection, version, &deleting(version, &[&name]))?;
         context.until_gone(&name)?;
@@ -385,7 +380,54 @@ fn partitions_errors(context: &mut Context<'_>) -> Outcome {
         step("broker-twice", grow(vec![growing("grow-errors", 3, Some(&[&[1, 1]]))]))?;
         step("no-brokers", grow(vec![growing("grow-errors", 3, Some(&[&[]]))]))?;
         step("none", grow(Vec::new()))?;
-        step("timeout-zero", grow(vec![growing("grow-errors", 3, None)]).with_timeout_ms(0))?;
+    }
+    Ok(())
+}
+
+/// Records how many partitions a topic has; 0 if it does not exist.
+fn count_partitions(context: &mut Context<'_>, version: i16, name: &str, in_milena: usize) -> Outcome {
+    let count = |context: &Context<'_>| Ok(context.demand(12, &metadata(&[name]))?.topics[0].partitions.len());
+    // Another node may not have applied the change yet.
+    let found = context.until(&format!("{name} has {in_milena} partitions"), |context| {
+        count(context).map(|found| (found == in_milena || !context.is_milena()).then_some(found))
+    })?;
+    context.record(format!("v{version}:partitions"), found.into());
+    Ok(())
+}
+
+fn create_without_timeout(context: &mut Context<'_>) -> Outcome {
+    let mut connection = context.connect()?;
+    for version in 2..=7 {
+        let name = format!("create-at-once-v{version}");
+        for (step, timeout_ms) in [("zero", 0), ("negative", -1)] {
+            let request = creating(vec![topic(&name)]).with_timeout_ms(timeout_ms);
+            context.ask(format!("v{version}:{step}"), &mut connection, version, &request)?;
+        }
+        count_partitions(context, version, &name, 1)?;
+    }
+    Ok(())
+}
+
+fn delete_without_timeout(context: &mut Context<'_>) -> Outcome {
+    let mut connection = context.connect()?;
+    for version in 1..=6 {
+        let name = format!("delete-at-once-v{version}");
+        context.create_topic(&name, 1, &[])?;
+        let request = deleting(version, &[&name]).with_timeout_ms(0);
+        context.ask(format!("v{version}:zero"), &mut connection, version, &request)?;
+        count_partitions(context, version, &name, 0)?;
+    }
+    Ok(())
+}
+
+fn grow_without_timeout(context: &mut Context<'_>) -> Outcome {
+    let mut connection = context.connect()?;
+    for version in 0..=3 {
+        let name = format!("grow-at-once-v{version}");
+        context.create_topic(&name, 1, &[])?;
+        let request = grow(vec![growing(&name, 3, None)]).with_timeout_ms(0);
+        context.ask(format!("v{version}:zero"), &mut connection, version, &request)?;
+        count_partitions(context, version, &name, 3)?;
     }
     Ok(())
 }

@@ -92,6 +92,7 @@ impl Tools {
             .args(["-d", "avro", "-cp"])
             .arg(format!("avro/avro-{AVRO_VERSION}.jar:kafka-{KAFKA_VERSION}/libs/*:schema-clients-java/libs/*"));
         javac.arg(workspace().join("compat-tests/java/SchemaRoundTrip.java"));
+        javac.arg(workspace().join("compat-tests/java/FirstCall.java"));
         run(javac.arg(workspace().join("broker/logic/schema/src/avro/golden/Verdicts.java")).current_dir(&self.dir))?;
 
         let sources = workspace().join("compat-tests");

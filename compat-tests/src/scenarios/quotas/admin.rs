@@ -29,7 +29,7 @@ pub(super) fn alter_quotas(context: &mut Context<'_>) -> Outcome {
             ("unknown-type", &[("group=a", rate)]),
             ("empty-name", &[("client-id=", rate)]),
             ("type-twice", &[("user=b user=a", "")]),
-            ("entity-twice", &[("user=a", rate), ("user=a", "producer_byte_rate=7")]),
+            ("entity-twice", &[("user=a", rate), ("user=a", rate)]),
             ("key-twice", &[("user=a client-id", "request_percentage=1 request_percentage=2")]),
             ("ip-with-user", &[("user=a ip", rate)]),
             ("invalid-ip", &[("ip=::x::", "connection_creation_rate=5")]),

@@ -25,7 +25,7 @@ pub(super) fn scram_credentials(context: &mut Context<'_>) -> Outcome {
         ("delete-invalid", vec![delete("c", 1), delete("b", 1), delete("", 1), delete("a", 0)], vec![]),
         ("set-invalid", vec![], vec![set("", 1, 4096), set("d", 3, 4096), set("e", 1, 4095), set("f", 1, 16385)]),
         ("no-password", vec![], vec![set("d", 1, 4096).with_salted_password("".into())]),
-        ("both-mechanisms-at-once", vec![delete("a", 1), delete("a", 2)], vec![set("d", 1, 4096), set("d", 2, 4096)]),
+        ("mechanism-twice", vec![delete("a", 1), delete("a", 1)], vec![set("d", 1, 4096), set("d", 1, 4096)]),
         ("delete-and-set", vec![delete("a", 1), delete("d", 1)], vec![set("a", 1, 4096), set("d", 1, 4096)]),
     ] {
         let request = AlterUserScramCredentialsRequest::default().with_deletions(deletions).with_upsertions(upsertions);

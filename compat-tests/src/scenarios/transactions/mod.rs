@@ -4,6 +4,7 @@ pub(crate) mod clients;
 pub(crate) mod coordinator;
 pub(crate) mod markers;
 pub(crate) mod offsets;
+pub(crate) mod repeats;
 pub(crate) mod tools;
 
 use kafka_protocol::messages::{DescribeTransactionsRequest, EndTxnResponse, InitProducerIdResponse};
