@@ -9,13 +9,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The folders whose crates each folder may use, besides its own and `protocol`. The program may use all of them.
-const LAYERS: [(&str, &[&str]); 6] = [
+const LAYERS: [(&str, &[&str]); 7] = [
     ("protocol", &[]),
+    ("broker/storage", &[]),
     ("broker/base", &["controller/metadata"]),
-    ("controller", &["broker/base", "broker/node/storage"]),
-    ("broker/logic", &["broker/base", "broker/node/storage", "controller/metadata"]),
-    ("broker/node", &["broker/base", "broker/logic", "controller"]),
-    ("broker/clients", &["broker/base", "broker/logic", "broker/node/storage", "controller/metadata"]),
+    ("controller", &["broker/base", "broker/storage"]),
+    ("broker/logic", &["broker/base", "broker/storage", "controller/metadata"]),
+    ("broker/node", &["broker/base", "broker/storage", "broker/logic", "controller"]),
+    ("broker/clients", &["broker/base", "broker/logic", "broker/storage", "controller/metadata"]),
 ];
 
 /// The crates in a list of the workspace's manifest, with each `*` expanded.
@@ -49,9 +50,9 @@ fn sources_of(crates: impl IntoIterator<Item = String>) -> Vec<PathBuf> {
     crates.into_iter().flat_map(|member| sources(&folder(member).join("src"))).collect()
 }
 
-/// The source files of `broker/node` and of the program.
+/// The source files of `broker/node`, of `broker/storage` and of the program.
 fn code_of_a_node() -> Vec<PathBuf> {
-    sources_of(crates_in("broker/node").into_iter().chain(["broker".to_owned()]))
+    sources_of(crates_in("broker/node").into_iter().chain(["broker/storage", "broker"].map(str::to_owned)))
 }
 
 fn in_workspace(path: &str) -> PathBuf {
@@ -125,7 +126,7 @@ fn dependencies(member: &str) -> Vec<&'static str> {
 
 #[test]
 fn a_crate_uses_only_the_layers_below_its_folder() {
-    assert!(dependencies("broker/node/replica").contains(&"broker/node/storage"), "the manifests are understood");
+    assert!(dependencies("broker/node/replica").contains(&"broker/storage"), "the manifests are understood");
     for member in product().iter().filter(|member| *member != "broker") {
         let layer = LAYERS.iter().find(|(folder, _)| member.starts_with(folder));
         let (own, below) = layer.unwrap_or_else(|| panic!("{member} is in no layer"));
@@ -171,9 +172,9 @@ fn calls_of_linux_stay_in_a_few_modules() {
         "base/zookeeper/src/local.rs",
         "clients/tools/src/signals.rs",
         "node/replica/src/process_memory.rs",
-        "node/storage/src/disk/os.rs",
-        "node/storage/src/disk/os_lock.rs",
-        "node/storage/src/disk/resident.rs",
+        "storage/src/disk/os.rs",
+        "storage/src/disk/os_lock.rs",
+        "storage/src/disk/resident.rs",
         "src/cli/docker/setup.rs",
         "src/cli/stop.rs",
         "src/monitoring/collect/process.rs",
@@ -330,7 +331,7 @@ fn no_comment_has_an_example_that_no_test_runs() {
 
 #[test]
 fn clippy_bans_clocks_in_the_crates_that_only_decide() {
-    let others = ["protocol", "controller/metadata", "broker/node/storage", "broker/base/metrics", "broker/base/sasl"];
+    let others = ["protocol", "controller/metadata", "broker/storage", "broker/base/metrics", "broker/base/sasl"];
     for member in crates_in("broker/logic").into_iter().chain(others.map(str::to_owned)) {
         // Clippy reads only the nearest file.
         let bans = in_workspace(&member).ancestors().find_map(|it| fs::read_to_string(it.join("clippy.toml")).ok());
@@ -385,7 +386,7 @@ fn every_setting_of_the_broker_is_read() {
     assert!(names.len() > 30, "settings are where this test looks");
     let is_other = |path: &PathBuf| !path.ends_with("config/src/settings.rs");
     // The log's own types have fields with the names of settings.
-    let is_storage = |path: &PathBuf| path.to_string_lossy().contains("node/storage/");
+    let is_storage = |path: &PathBuf| path.to_string_lossy().contains("storage/src/");
     let others = code_of_a_node().into_iter().filter(|path| is_other(path) && !is_storage(path));
     let others: String = others.map(|path| code(&path)).collect();
     let is_part = |char: char| char.is_ascii_alphanumeric() || char == '_';
@@ -418,7 +419,7 @@ fn add_with_modules(file: &Path, folder: &Path, found: &mut BTreeSet<PathBuf>) {
 /// These crates have `autotests = false`, so Cargo ignores a test file that no `mod` line names.
 #[test]
 fn every_test_file_belongs_to_a_test_program() {
-    for package in [".", "node/storage", "../controller"] {
+    for package in [".", "storage", "../controller"] {
         let package = Path::new(env!("CARGO_MANIFEST_DIR")).join(package).canonicalize().unwrap();
         let mut found = BTreeSet::new();
         for program in fs::read_to_string(package.join("Cargo.toml")).unwrap().split("[[test]]").skip(1) {

@@ -7,19 +7,15 @@ use super::{code, code_of_a_node};
 
 /// Each reason, and the files that know that it holds.
 const EVIDENCE: [(&str, &[&str]); 13] = [
-    ("Retention", &["node/replica/src/tiering/led.rs", "node/storage/src/log/cut.rs"]),
+    ("Retention", &["node/replica/src/tiering/led.rs", "storage/src/log/cut.rs"]),
     (
         "Compaction",
-        &[
-            "node/server/src/coordinators/led.rs",
-            "node/storage/src/log/compact.rs",
-            "node/storage/src/recovery/leftovers.rs",
-        ],
+        &["node/server/src/coordinators/led.rs", "storage/src/log/compact.rs", "storage/src/recovery/leftovers.rs"],
     ),
     ("DeleteRecords", &["node/server/src/handlers/delete_records.rs"]),
     ("SourceStart", &["node/replica/src/mirroring.rs"]),
     ("TopicDeleted", &["node/replica/src/replica/removal.rs", "node/replica/src/tiering/deleted.rs"]),
-    ("Moved", &["node/replica/src/replica/mod.rs", "node/storage/src/log/move_to.rs"]),
+    ("Moved", &["node/replica/src/replica/mod.rs", "storage/src/log/move_to.rs"]),
     (
         "Replication",
         &[
@@ -28,19 +24,19 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
             "node/replica/src/tiering/manifests.rs",
         ],
     ),
-    ("Healed", &["node/storage/src/log/mend.rs"]),
-    ("TornTail", &["node/storage/src/recovery/cut.rs", "node/storage/src/segment.rs"]),
+    ("Healed", &["storage/src/log/mend.rs"]),
+    ("TornTail", &["storage/src/recovery/cut.rs", "storage/src/segment.rs"]),
     ("Command", &["src/cli/storage/aside.rs"]),
-    ("Tiered", &["node/replica/src/replica/partition/tiered.rs", "node/storage/src/log/tiered.rs"]),
+    ("Tiered", &["node/replica/src/replica/partition/tiered.rs", "storage/src/log/tiered.rs"]),
     (
         "SpareCopy",
         &[
             "node/replica/src/replica/copies.rs",
             "node/replica/src/replica/finding.rs",
             "node/replica/src/replica/moves.rs",
-            "node/storage/src/aside.rs",
-            "node/storage/src/log/future_log.rs",
-            "node/storage/src/segment/stage.rs",
+            "storage/src/aside.rs",
+            "storage/src/log/future_log.rs",
+            "storage/src/segment/stage.rs",
         ],
     ),
     (
@@ -48,9 +44,9 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
         &[
             "node/replica/src/replica/finding.rs",
             "node/replica/src/tiering/garbage.rs",
-            "node/storage/src/log/cut.rs",
-            "node/storage/src/recovery/leftovers.rs",
-            "node/storage/src/segment.rs",
+            "storage/src/log/cut.rs",
+            "storage/src/recovery/leftovers.rs",
+            "storage/src/segment.rs",
         ],
     ),
 ];
@@ -81,14 +77,14 @@ const WITHOUT_REASON: [(&str, usize, &str); 19] = [
     ("node/server/src/startup/adoption/dirs.rs", 3, "notes, and the metadata that a release has handed over"),
     ("src/cli/health.rs", 1, "a socket"),
     ("src/cli/tools.rs", 1, "a link to the binary"),
-    ("node/storage/src/log.rs", 1, "a snapshot"),
-    ("node/storage/src/log/move_to.rs", 1, "a note"),
-    ("node/storage/src/log/tiered.rs", 1, "a snapshot"),
-    ("node/storage/src/log_dir.rs", 1, "the marker of a clean stop"),
-    ("node/storage/src/recovery/rebuild.rs", 1, "an index"),
-    ("node/storage/src/removal.rs", 3, "everything; it takes a reason"),
-    ("node/storage/src/repair.rs", 2, "indexes, and an unfinished copy"),
-    ("node/storage/src/segment/indexes.rs", 2, "indexes"),
+    ("storage/src/log.rs", 1, "a snapshot"),
+    ("storage/src/log/move_to.rs", 1, "a note"),
+    ("storage/src/log/tiered.rs", 1, "a snapshot"),
+    ("storage/src/log_dir.rs", 1, "the marker of a clean stop"),
+    ("storage/src/recovery/rebuild.rs", 1, "an index"),
+    ("storage/src/removal.rs", 3, "everything; it takes a reason"),
+    ("storage/src/repair.rs", 2, "indexes, and an unfinished copy"),
+    ("storage/src/segment/indexes.rs", 2, "indexes"),
 ];
 
 /// The code of the broker and of its storage, by path.
@@ -99,8 +95,8 @@ fn files() -> Vec<(String, String)> {
         paths.map(|path| (path.strip_prefix(root).expect("it was found below").display().to_string(), code(&path)));
     // The disks implement these calls.
     let is_exempt = |name: &str| {
-        let is_wrapper = name.ends_with("lying_disk.rs") || name == "node/storage/src/log_file.rs";
-        name.ends_with("tests.rs") || name.starts_with("node/storage/src/disk") || is_wrapper
+        let is_wrapper = name.ends_with("lying_disk.rs") || name == "storage/src/log_file.rs";
+        name.ends_with("tests.rs") || name.starts_with("storage/src/disk") || is_wrapper
     };
     named.filter(|(name, _)| !is_exempt(name)).collect()
 }

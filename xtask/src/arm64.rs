@@ -40,8 +40,8 @@ const MACHINES: [Machine; 3] = [
 /// The test programs that compare bytes with golden files, and parts of the names of those tests.
 const GOLDEN: [(&str, &[&str]); 7] = [
     ("protocol: unit tests", &["::"]),
-    ("broker/node/storage: unit tests", &["::"]),
-    ("broker/node/storage: storage", &["compaction_golden::", "kafka_directories::"]),
+    ("broker/storage: unit tests", &["::"]),
+    ("broker/storage: storage", &["compaction_golden::", "kafka_directories::"]),
     ("broker/logic/coordinator: unit tests", &["::golden::", "::histories::", "::record::"]),
     ("broker/logic/adoption: kraft", &["read::", "adopt::", "release::"]),
     ("controller/metadata: unit tests", &["network::"]),

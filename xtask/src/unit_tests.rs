@@ -12,7 +12,7 @@ use crate::{
 
 /// The programs that take longest. They begin first, so that none of them runs alone at the end.
 const LONG: [&str; 5] =
-    ["broker: binary", "broker: operations", "broker: hostile", "broker/node/storage: storage", "broker: in_process"];
+    ["broker: binary", "broker: operations", "broker: hostile", "broker/storage: storage", "broker: in_process"];
 /// Their tests mostly wait for nodes. With one thread for each core, they would end long after all others.
 const WAITING: [&str; 2] = [LONG[0], LONG[1]];
 

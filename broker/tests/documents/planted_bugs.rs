@@ -19,7 +19,7 @@ const FINDERS: [(&str, &str, &str); 6] = [
 ];
 
 pub(crate) fn page() -> String {
-    let node: Vec<String> = variants("broker/node/storage/src/planted.rs", "pub enum Bug {")
+    let node: Vec<String> = variants("broker/storage/src/planted.rs", "pub enum Bug {")
         .iter()
         .map(|(name, comment)| format!("| `{name}` | {comment} | {} |", finder(name)))
         .collect();

@@ -28,7 +28,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf],
         input: TestBuild,
-        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/share broker/base/net broker/base/tls broker/base/sasl broker/node/config broker/node/storage \
+        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/share broker/base/net broker/base/tls broker/base/sasl broker/node/config broker/storage \
                  broker/node/replica controller/metadata compat-tests/src/scenarios compat-tests/src/raw compat-tests/src/cluster \
                  compat-tests/src/runner compat-tests/src/context compat-tests/src/compare \
                  compat-tests/src/differential compat-tests/recorded compat-tests/deviations compat-tests/java compat-tests/javascript compat-tests/python",
@@ -57,7 +57,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Faults, Kafka],
         input: TestBuild,
-        covers: "broker/node/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator broker/logic/share controller \
+        covers: "broker/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator broker/logic/share controller \
                  compat-tests/src/testbed compat-tests/src/cluster_faults compat-tests/src/faults compat-tests/src/crash \
                  compat-tests/src/soak compat-tests/src/copiers compat-tests/src/distant compat-tests/src/full_cluster \
                  compat-tests/src/reassignments compat-tests/src/share_failover compat-tests/src/streams_failover",
@@ -93,7 +93,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Kafka3, OldKafkas],
         input: TestBuild,
-        covers: "broker/logic/adoption broker/base/zookeeper broker/node/storage broker/logic/coordinator broker/node/server broker/src/cli controller \
+        covers: "broker/logic/adoption broker/base/zookeeper broker/storage broker/logic/coordinator broker/node/server broker/src/cli controller \
                  compat-tests/src/moving compat-tests/src/zookeeper compat-tests/java",
         minutes: 25,
         steps: &[Run(&["compat moving --all", "compat moving --planted", "compat zookeeper"])],
@@ -103,7 +103,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka],
         input: TestBuild,
-        covers: "protocol broker/node/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator controller \
+        covers: "protocol broker/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator controller \
                  broker/logic/mirror xtask/src/alone compat-tests/src/mirroring/upgrade compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
         minutes: 35,
         steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
@@ -113,7 +113,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Curl, Faults, Kafka, Kafka3, OldKafkas, FranzGo],
         input: TestBuild,
-        covers: "broker/logic/mirror broker/node/server/src/mirror broker/node/replica broker/node/storage broker/clients/tools broker/clients/client controller/metadata \
+        covers: "broker/logic/mirror broker/node/server/src/mirror broker/node/replica broker/storage broker/clients/tools broker/clients/client controller/metadata \
                  compat-tests/src/mirroring compat-tests/go compat-tests/java",
         minutes: 30,
         steps: &[Run(&[
@@ -127,7 +127,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Seaweedfs, Emulators],
         input: TestBuild,
-        covers: "broker/logic/tier broker/base/object-store broker/node/replica broker/node/storage compat-tests/src/tiering",
+        covers: "broker/logic/tier broker/base/object-store broker/node/replica broker/storage compat-tests/src/tiering",
         minutes: 5,
         steps: &[Run(&[
             "compat tiering --all",
@@ -150,7 +150,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Applications],
         input: TestBuild,
-        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/partition-core broker/node/replica broker/node/storage controller \
+        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/partition-core broker/node/replica broker/storage controller \
                  compat-tests/src/applications compat-tests/src/testbed compat-tests/applications",
         minutes: 5,
         steps: &[Run(&["compat applications"])],

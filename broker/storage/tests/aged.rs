@@ -1,6 +1,6 @@
 //! Logs with a past: wide gaps, large indexes, many aborts, and retention on a full disk.
 
-#[path = "../../../../protocol/tests/guard/allocations.rs"]
+#[path = "../../../protocol/tests/guard/allocations.rs"]
 mod allocations;
 
 use std::path::Path;
