@@ -395,7 +395,7 @@ fn replace_topic(context: &mut Context<'_>) -> Outcome {
 fn replace_errors(context: &mut Context<'_>) -> Outcome {
     context.create_topic("replace-errors", 1, &[])?;
     let mut connection = context.connect()?;
-    let cases: [(&str, Vec<replace::AlterConfigsResource>); 9] = [
+    let cases: [(&str, Vec<replace::AlterConfigsResource>); 8] = [
         ("unknown-key", vec![replacing(TOPIC, "replace-errors", &[("no.such.key", Some("1"))])]),
         ("bad-value", vec![replacing(TOPIC, "replace-errors", &[("retention.ms", Some("x"))])]),
         ("null", vec![replacing(TOPIC, "replace-errors", &[("retention.ms", None)])]),

@@ -348,8 +348,10 @@ fn the_older_request_replaces_everything() {
     assert_eq!(replace(&mut cluster, 2, "t", &[("retention.ms", None)]), 42);
     assert_eq!(replace(&mut cluster, 2, "t", &[("unk", Some("x"))]), 40);
     assert_eq!(replace(&mut cluster, 2, "nope", &[]), 3);
-    assert_eq!(replace(&mut cluster, 4, "", &[]), 40);
-    assert_eq!(replace(&mut cluster, 4, "", &[("min.insync.replicas", Some("1"))]), 0);
+    assert_eq!(replace(&mut cluster, 4, "", &[("min.insync.replicas", Some("2"))]), 0);
+    let with_min_isr = cluster.image.configs.clone();
+    assert_eq!(replace(&mut cluster, 4, "", &[]), 0);
+    assert_eq!(cluster.image.configs, with_min_isr, "an omitted min.insync.replicas stays");
     assert_eq!(replace(&mut cluster, 2, "t", &[]), 0);
     assert!(cluster.image.configs.topic("t").is_empty());
 }

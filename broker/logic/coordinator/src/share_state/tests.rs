@@ -80,8 +80,7 @@ fn reload_from(states: &mut States, offset: Offset) {
 #[test]
 fn a_change_that_may_be_older_than_the_last_reset_is_refused() {
     let key = SharePartitionKey { group: "g".into(), topic_id: TOPIC, partition: 0 };
-    let meanwhile: [fn(&mut States); 3] =
-        [|_| {}, |states| _ = states.advance(2 * SWEEP_MS), |states| _ = states.reload()];
+    let meanwhile: [fn(&mut States); 3] = [|_| {}, |states| states.advance(2 * SWEEP_MS), |states| states.reload()];
     for (reset, start_offset) in [(initialize(1, 7), 7), (StateRequest::Delete, -1)] {
         for event in meanwhile {
             let mut states = states();
