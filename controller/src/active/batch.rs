@@ -15,7 +15,9 @@ use milena_metadata::{
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
 use rand::{RngCore, rngs::SmallRng};
+use tokio::time::Instant;
 
+use super::late_copies::{self, LateCopies};
 use crate::submit::{Answer, Request, SubmitError, Submitted, answer};
 
 /// A batch takes no further request once its records have so many bytes (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
@@ -35,6 +37,9 @@ pub(crate) struct Deciding {
     pub(crate) static_config: Arc<BTreeMap<String, String>>,
     pub(crate) mutation_quotas: Arc<Mutex<MutationQuotas>>,
     pub(crate) log_reports: Arc<Mutex<LogReports>>,
+    pub(crate) late_copies: Arc<Mutex<LateCopies>>,
+    /// All requests had arrived by this time.
+    pub(crate) started: Instant,
     pub(crate) random: SmallRng,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<String>,
@@ -77,7 +82,13 @@ impl Deciding {
         };
 
         let is_heartbeat = matches!(request.operation, Operation::BrokerHeartbeat { .. });
+        let checksum = late_copies::checksum(&request.operation);
         let decision = self.mutation_quotas.lock().decide(&context, request.operation);
+
+        let sent_after = request.sent_after.filter(|_| !decision.records.is_empty());
+        if checksum.is_some_and(|checksum| !self.late_copies.lock().admit(checksum, sent_after, self.started)) {
+            return answer(request.answer, Err(SubmitError::NotController { leader: None }));
+        }
         batch.add(decision, request.answer, is_heartbeat);
     }
 }
@@ -159,10 +170,10 @@ impl Batch {
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
+    use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, UnregisterBrokerRequest};
     use milena_metadata::{Record, record::RegisterBrokerRecord};
     use rand::SeedableRng as _;
-    use tokio::{sync::oneshot, time::Instant};
+    use tokio::sync::oneshot;
     use uuid::Uuid;
 
     use super::*;
@@ -197,22 +208,16 @@ mod tests {
         })
     }
 
-    #[test]
-    fn a_slow_batch_ends_early_and_answers_the_heartbeats_of_brokers_that_stay() {
-        let fence = |broker_id| Operation::FenceBroker { broker_id, broker_epoch: 0 };
-        let heartbeat = |id| {
-            let request = BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(0);
-            Operation::BrokerHeartbeat { version: 1, request }
-        };
-        let request = |operation| Request {
-            operation,
-            deadline: Instant::now(),
-            answer: oneshot::channel().0,
-            forwarded: true,
-            sent_after: None,
-        };
-        let deciding = Deciding {
-            applied: Arc::new(MetadataImage::from_records(&[1, 2, 3].map(registration), 3, 1)),
+    fn forwarded(operation: Operation, sent_after: Instant) -> Request {
+        let answer = oneshot::channel().0;
+        Request { operation, deadline: sent_after, answer, forwarded: true, sent_after: Some(sent_after) }
+    }
+
+    /// With these brokers, one second after the start of the term.
+    fn deciding(brokers: &[i32], start: Instant) -> Deciding {
+        let records: Vec<_> = brokers.iter().copied().map(registration).collect();
+        Deciding {
+            applied: Arc::new(MetadataImage::from_records(&records, 3, 1)),
             term: 1,
             clock: Arc::new(SlowClock::default()),
             node_id: 1,
@@ -220,13 +225,45 @@ mod tests {
             static_config: Arc::default(),
             mutation_quotas: Arc::default(),
             log_reports: Arc::default(),
+            late_copies: Arc::new(Mutex::new(LateCopies::new(start))),
+            started: start + Duration::from_secs(1),
             random: SmallRng::seed_from_u64(0),
             kraft_version: 0,
             kraft_refusal: None,
             controller_versions: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn only_a_copy_that_changes_something_is_refused() {
+        let start = Instant::now();
+        let removal = |id| {
+            let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));
+            forwarded(Operation::UnregisterBroker { version: 0, request }, start)
+        };
+        let first = deciding(&[2, 3], start);
+        let late_copies = Arc::clone(&first.late_copies);
+        let answers = |brokers: &[i32], requests| {
+            Deciding { late_copies: Arc::clone(&late_copies), ..deciding(brokers, start) }.run(requests).0.answers.len()
         };
 
-        let (batch, left) = deciding.run([fence(1), fence(2), heartbeat(2), heartbeat(3)].map(request).into());
+        let (_, left) = first.run([removal(2), removal(3)].into());
+        assert_eq!(answers(&[3], left), 1, "a request that has waited for the next batch is no copy of itself");
+        assert_eq!(answers(&[], [removal(3)].into()), 1, "a copy without effect is harmless");
+        assert_eq!(answers(&[3], [removal(3)].into()), 0, "the broker has registered again");
+    }
+
+    #[test]
+    fn a_slow_batch_ends_early_and_answers_the_heartbeats_of_brokers_that_stay() {
+        let fence = |broker_id| Operation::FenceBroker { broker_id, broker_epoch: 0 };
+        let heartbeat = |id| {
+            let request = BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(0);
+            Operation::BrokerHeartbeat { version: 1, request }
+        };
+        let start = Instant::now();
+        let requests = [fence(1), fence(2), heartbeat(2), heartbeat(3)].map(|operation| forwarded(operation, start));
+
+        let (batch, left) = deciding(&[1, 2, 3], start).run(requests.into());
         assert_eq!([1, 2, 3].map(|id| batch.image.brokers.is_unfenced(id)), [false, true, true]);
         assert!(matches!(batch.answers[..], [(Response::FenceBroker, _), (Response::BrokerHeartbeat(_), _)]));
         assert!(awaits_fencing(&left, 2, 0) && left.len() == 2);

@@ -1,8 +1,8 @@
 //! Recognises an administrator's operation that may have arrived after its own retry.
 //!
 //! A proxy can deliver a request after the forwarding node has given up and sent it again. That copy could delete a topic that was
-//! created since, or restore an ACL that was removed. So an operation is refused if an equal one may have been decided after it was
-//! sent. A node that still waits sends it again.
+//! created since, or restore an ACL that was removed. So an operation that changes something is refused if an equal one may have been
+//! decided after it was sent. A node that still waits sends it again.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use crate::peers::operation::Encoded;
 
 const REMEMBERED_MAX: usize = 1024;
 
-pub(super) struct LateCopies {
+pub(crate) struct LateCopies {
     /// The checksums of the last operations, and when they were admitted. The oldest comes first.
     recent: VecDeque<(u32, Instant)>,
     /// Any operation may have been decided until this time.
@@ -26,9 +26,8 @@ impl LateCopies {
         Self { recent: VecDeque::new(), unknown_until: now }
     }
 
-    /// Whether the operation may be decided. `sent_after` is `None` if it has not crossed the network.
-    pub(super) fn admit(&mut self, operation: &Operation, sent_after: Option<Instant>, now: Instant) -> bool {
-        let Some(checksum) = checksum(operation) else { return true };
+    /// Whether the decision counts. `sent_after` is `None` if the operation has not crossed the network, or changes nothing.
+    pub(super) fn admit(&mut self, checksum: u32, sent_after: Option<Instant>, now: Instant) -> bool {
         let last = self.recent.iter().rfind(|(known, _)| *known == checksum).map_or(self.unknown_until, |(_, at)| *at);
         if sent_after.is_some_and(|sent_after| sent_after < last) {
             return false;
@@ -45,23 +44,31 @@ impl LateCopies {
 }
 
 /// `None` for the operations that have their own fences or destroy nothing, such as a topic's creation. Many clients send those at once.
-fn checksum(operation: &Operation) -> Option<u32> {
-    match operation {
-        Operation::Charged { operation, .. } => checksum(operation),
+pub(super) fn checksum(operation: &Operation) -> Option<u32> {
+    let mut same = match operation {
+        Operation::Charged { operation, .. } => return checksum(operation),
         Operation::DeleteTopics { .. }
         | Operation::AlterConfigs { .. }
         | Operation::IncrementalAlterConfigs { .. }
         | Operation::ElectLeaders { .. }
         | Operation::AlterPartitionReassignments { .. }
         | Operation::UnregisterBroker { .. }
-        | Operation::UnregisterController { .. }
         | Operation::UpdateFeatures { .. }
         | Operation::CreateAcls { .. }
         | Operation::DeleteAcls { .. }
         | Operation::AlterUserScramCredentials { .. }
-        | Operation::AlterClientQuotas { .. } => Some(crc32c::crc32c(&Encoded::new(operation).ok()?.0)),
-        _ => None,
+        | Operation::AlterClientQuotas { .. } => operation.clone(),
+        _ => return None,
+    };
+    // A client's retry has less time left.
+    match &mut same {
+        Operation::DeleteTopics { request, .. } => request.timeout_ms = 0,
+        Operation::ElectLeaders { request, .. } => request.timeout_ms = 0,
+        Operation::AlterPartitionReassignments { request, .. } => request.timeout_ms = 0,
+        Operation::UpdateFeatures { request, .. } => request.timeout_ms = 0,
+        _ => {}
     }
+    Some(crc32c::crc32c(&Encoded::new(&same).ok()?.0))
 }
 
 #[cfg(test)]
@@ -72,9 +79,18 @@ mod tests {
 
     use super::*;
 
-    fn deletion(topic: usize) -> Operation {
+    fn deletion_within(topic: usize, timeout_ms: i32) -> u32 {
         let request = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(topic.to_string().into())]);
-        Operation::DeleteTopics { version: 5, request }
+        checksum(&Operation::DeleteTopics { version: 5, request: request.with_timeout_ms(timeout_ms) }).unwrap()
+    }
+
+    fn deletion(topic: usize) -> u32 {
+        deletion_within(topic, 2_000)
+    }
+
+    #[test]
+    fn a_retry_with_a_shorter_timeout_is_the_same_operation() {
+        assert_eq!(deletion(0), deletion_within(0, 1_900));
     }
 
     #[test]
@@ -82,13 +98,13 @@ mod tests {
         let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);
         let mut copies = LateCopies::new(at(1));
-        assert!(!copies.admit(&deletion(0), Some(at(0)), at(2)), "an earlier controller may have decided it");
-        assert!(copies.admit(&deletion(0), Some(at(2)), at(3)));
-        assert!(copies.admit(&deletion(1), Some(at(2)), at(4)));
-        assert!(!copies.admit(&deletion(0), Some(at(2)), at(4)));
+        assert!(!copies.admit(deletion(0), Some(at(0)), at(2)), "an earlier controller may have decided it");
+        assert!(copies.admit(deletion(0), Some(at(2)), at(3)));
+        assert!(copies.admit(deletion(1), Some(at(2)), at(4)));
+        assert!(!copies.admit(deletion(0), Some(at(2)), at(4)));
 
-        assert!((1..=REMEMBERED_MAX).all(|topic| copies.admit(&deletion(topic), None, at(5))));
-        assert!(!copies.admit(&deletion(0), Some(at(2)), at(6)));
-        assert!(copies.admit(&deletion(0), Some(at(6)), at(7)));
+        assert!((1..=REMEMBERED_MAX).all(|topic| copies.admit(deletion(topic), None, at(5))));
+        assert!(!copies.admit(deletion(0), Some(at(2)), at(6)));
+        assert!(copies.admit(deletion(0), Some(at(6)), at(7)));
     }
 }

@@ -86,7 +86,7 @@ pub(crate) struct Writer {
     forwarder: Forwarder,
     spread: Spread,
     newest: Newest,
-    late_copies: LateCopies,
+    late_copies: Arc<Mutex<LateCopies>>,
     /// When another node was last asked to lead because this one's disk is full.
     gave_way: Option<Instant>,
 }
@@ -105,7 +105,7 @@ impl Writer {
             forwarder: Forwarder::new(node.clone(), Arc::clone(&pool), again),
             spread: Spread::new(pool, Arc::clone(&published)),
             newest: Newest::default(),
-            late_copies: LateCopies::new(Instant::now()),
+            late_copies: Arc::new(Mutex::new(LateCopies::new(Instant::now()))),
             gave_way: None,
             peers,
             node,
@@ -168,7 +168,7 @@ impl Writer {
 
     /// Decides as the leader of `term` until that ends; `false` when there will be no more requests.
     async fn lead(&mut self, term: u64) -> bool {
-        self.late_copies = LateCopies::new(Instant::now());
+        *self.late_copies.lock() = LateCopies::new(Instant::now());
         let mut watch = self.node.watch();
         let image = self.published.image();
         let mut records = Vec::new();
@@ -381,6 +381,8 @@ impl Writer {
             static_config: Arc::clone(&self.static_config),
             mutation_quotas: Arc::clone(&self.mutation_quotas),
             log_reports: Arc::clone(&self.log_reports),
+            late_copies: Arc::clone(&self.late_copies),
+            started: Instant::now(),
             random: SmallRng::from_rng(&mut self.random),
             kraft_version: self.peers.kraft_version(),
             kraft_refusal,
@@ -436,9 +438,6 @@ impl Writer {
                     SubmitError::OutcomeUnknown
                 }
                 operation if is_short_of_room && makes_metadata_larger(operation) => SubmitError::DiskFull,
-                operation if !self.late_copies.admit(operation, request.sent_after, now) => {
-                    SubmitError::NotController { leader: None }
-                }
                 _ => {
                     due.push_back(request);
                     continue;
