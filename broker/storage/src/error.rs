@@ -251,7 +251,9 @@ pub enum StorageError {
     #[error(transparent)]
     InconsistentTopicId(#[from] InconsistentTopicId),
     /// The directory of another topic that still exists.
-    #[error("its directory belongs to the topic {0}. If the file system ignores case, delete one of the two topics")]
+    #[error(
+        "its directory belongs to the topic {0}. If the file system ignores case, keep {0} and delete the other topic"
+    )]
     DirectoryInUse(String),
     /// An offset outside the log.
     #[error(transparent)]
