@@ -9,6 +9,8 @@
 use bytes::{Buf, BytesMut};
 use uuid::Uuid;
 
+use crate::wire::get_uvarint;
+
 /// First version with a transactional id.
 const TRANSACTIONAL_ID: i16 = 3;
 /// First version in the flexible encoding.
@@ -94,15 +96,7 @@ impl Input {
     }
 
     fn unsigned_varint(&mut self) -> Result<u32> {
-        let mut value = 0u32;
-        for shift in (0..35).step_by(7) {
-            let byte = self.fixed(Buf::get_u8, 1)?;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(MalformedProduceRequest)
+        get_uvarint(&mut self.rest).map_err(|_| MalformedProduceRequest)
     }
 
     /// A length in either encoding; `None` is null.

@@ -47,8 +47,7 @@ pub(crate) fn message_set_goldens(kind: &'static str) -> impl Iterator<Item = Ve
 }
 
 pub(crate) fn hex(text: &str) -> Vec<u8> {
-    let digits: Vec<u8> = text.chars().map(|digit| digit.to_digit(16).unwrap() as u8).collect();
-    digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    hex::decode(text).unwrap()
 }
 
 /// A record with everything owned.

@@ -34,9 +34,7 @@ const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 fn golden_set(name: &str) -> Bytes {
     let file = include_str!("../../../protocol/tests/golden/message_sets.txt");
     let line = file.lines().find(|line| line.split('|').nth(1) == Some(name)).expect("the name is in the file");
-    let digits: Vec<u8> =
-        line.split('|').nth(2).unwrap().chars().map(|digit| digit.to_digit(16).unwrap() as u8).collect();
-    digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    hex::decode(line.split('|').nth(2).unwrap()).unwrap().into()
 }
 
 /// Runs a test's client against a broker of its own.

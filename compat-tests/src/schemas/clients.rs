@@ -117,7 +117,7 @@ pub(super) fn run(site: &Site, registry: &Registry, libraries: &[Library]) -> Ou
 fn read_with_console_consumer(site: &Site, registry: &Registry, written: &[Written]) -> Outcome {
     let mut records = vec![(b"plain".to_vec(), Some(b"\0\0\x0F\0\0x".to_vec()))];
     for Written { hex, .. } in written {
-        let bytes = from_hex(hex)?;
+        let bytes = hex::decode(hex)?;
         records.push((bytes.clone(), Some(bytes)));
     }
     let count = records.len();
@@ -141,9 +141,4 @@ fn read_with_console_consumer(site: &Site, registry: &Registry, written: &[Writt
         order.require_order("console-consumer", value)?;
     }
     Ok(())
-}
-
-pub(super) fn from_hex(hex: &str) -> Outcome<Vec<u8>> {
-    let bytes = (0..hex.len() / 2).map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16));
-    Ok(bytes.collect::<Result<_, _>>()?)
 }

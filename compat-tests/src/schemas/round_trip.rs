@@ -8,7 +8,7 @@
 use std::process::Command;
 
 use super::{
-    clients::{PYTHON, from_hex},
+    clients::PYTHON,
     registry::{Registry, append},
 };
 use crate::{
@@ -45,7 +45,7 @@ fn decode(site: &Site, registry: &Registry, topic: &str, lines: &str) -> Outcome
     append(
         site,
         topic,
-        records.iter().map(|(hex, _)| Ok((Vec::new(), Some(from_hex(hex)?)))).collect::<Outcome<_>>()?,
+        records.iter().map(|(hex, _)| Ok((Vec::new(), Some(hex::decode(hex)?)))).collect::<Outcome<_>>()?,
     )?;
 
     let words = format!(

@@ -354,13 +354,9 @@ impl Generator {
     }
 }
 
-fn varint(mut value: u32) -> Vec<u8> {
+fn varint(value: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
+    crate::wire::put_uvarint(&mut bytes, value);
     bytes
 }
 

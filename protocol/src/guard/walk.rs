@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use super::program::{Array, KnownTag, Null, Program, Step};
 use super::{GuardError, Measured};
 use crate::utf8::decode_as_java;
-use crate::wire::{Encoding, Writer};
+use crate::wire::{Encoding, WireError, Writer, get_uvarint};
 
 /// What the decoder may allocate once, besides structs: the shared counter of the frame's buffer.
 const DECODER_BYTES: usize = 64;
@@ -230,16 +230,13 @@ impl<'a> Walk<'a> {
 
     /// Bits beyond the 32nd are dropped, as Kafka and the crate do.
     fn long_varint(&mut self) -> Result<u32, GuardError> {
-        let at = self.at;
-        let mut value = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.fixed()?;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(GuardError::VarintTooLong { at })
+        let (at, mut rest) = (self.at, self.bytes.get(self.at..).unwrap_or_default());
+        let value = get_uvarint(&mut rest);
+        self.at = self.bytes.len() - rest.len();
+        value.map_err(|error| match error {
+            WireError::VarintTooLong => GuardError::VarintTooLong { at },
+            _ => self.truncated(1),
+        })
     }
 
     #[inline]

@@ -8,11 +8,11 @@
 //! Absent: tagged fields and nullable structs, which no version below a floor and no floor has (a test looks).
 //! Those of a source are skipped.
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{BufMut, BytesMut};
 
 use super::LegacyError;
 use crate::definitions::{Field, Message, Type};
-use crate::wire::put_uvarint;
+use crate::wire::{get_uvarint, put_uvarint};
 
 /// A field that only the source has and whose values are wanted.
 pub(super) struct Collected {
@@ -237,18 +237,18 @@ impl<'a> Rewrite<'a> {
 
     fn skip_tags(&mut self) -> Result<(), LegacyError> {
         const FIELD: &str = "tagged fields";
-        let end = |()| LegacyError::UnexpectedEnd { field: FIELD };
-        let count = read_uvarint(&mut self.rest).map_err(end)?;
+        let end = |_| LegacyError::UnexpectedEnd { field: FIELD };
+        let count = get_uvarint(&mut self.rest).map_err(end)?;
         for _ in 0..count {
-            read_uvarint(&mut self.rest).map_err(end)?;
-            let size = read_uvarint(&mut self.rest).map_err(end)? as usize;
+            get_uvarint(&mut self.rest).map_err(end)?;
+            let size = get_uvarint(&mut self.rest).map_err(end)? as usize;
             self.rest = self.rest.get(size..).ok_or(LegacyError::UnexpectedEnd { field: FIELD })?;
         }
         Ok(())
     }
 
     fn uvarint(&mut self, field: &Field) -> Result<u32, LegacyError> {
-        read_uvarint(&mut self.rest).map_err(|()| LegacyError::UnexpectedEnd { field: field.name })
+        get_uvarint(&mut self.rest).map_err(|_| LegacyError::UnexpectedEnd { field: field.name })
     }
 
     fn take(&mut self, field: &Field, length: usize) -> Result<&'a [u8], LegacyError> {
@@ -257,18 +257,6 @@ impl<'a> Rewrite<'a> {
         self.rest = rest;
         Ok(value)
     }
-}
-
-fn read_uvarint(rest: &mut &[u8]) -> Result<u32, ()> {
-    let mut value = 0;
-    for shift in [0, 7, 14, 21, 28] {
-        let byte = rest.try_get_u8().map_err(|_| ())?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(())
 }
 
 /// Bytes of a length in the old encoding.

@@ -5,6 +5,7 @@
 
 mod options;
 mod pattern;
+pub mod percent;
 pub mod properties;
 mod proxy;
 mod words;

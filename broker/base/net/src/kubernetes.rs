@@ -149,21 +149,12 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Percent-encodes a part of a path or a query.
-pub fn escaped(text: &str) -> String {
-    let encode = |byte: u8| {
-        let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-        if is_unreserved { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    text.bytes().map(encode).collect()
-}
-
 /// Kubernetes gives an IPv6 address without brackets.
 fn origin(host: &str, port: &str) -> Result<String, String> {
     let port: u16 = port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT={port} is not a port"))?;
     match host.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
         Ok(address) => Ok(format!("https://[{address}]:{port}")),
-        Err(_) if escaped(host) == host => Ok(format!("https://{host}:{port}")),
+        Err(_) if milena_jvm::percent::encode(host) == host => Ok(format!("https://{host}:{port}")),
         Err(_) => Err(format!("KUBERNETES_SERVICE_HOST={host} is not a host")),
     }
 }
@@ -186,11 +177,6 @@ mod tests {
         for (host, port) in [("a@b", "443"), ("a/b", "443"), ("a:1", "443"), ("a", "https"), ("a", "65536")] {
             assert!(origin(host, port).is_err(), "{host} {port}");
         }
-    }
-
-    #[test]
-    fn only_unreserved_characters_stay() {
-        assert_eq!(escaped("a.b/c-d=e_f, ü?"), "a.b%2Fc-d%3De_f%2C%20%C3%BC%3F");
     }
 
     #[test]

@@ -4,11 +4,11 @@
 //! Source: Amazon's description of Signature Version 4. `broker/tests/tls/msk.rs` compares the token with that of Amazon's signer.
 
 use std::collections::BTreeMap;
-use std::fmt::{Debug, Write as _};
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use milena_jvm::JvmOptions;
+use milena_jvm::{JvmOptions, percent};
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 
@@ -145,12 +145,13 @@ fn is_region(name: &str) -> bool {
 fn signed_url(key: &AccessKey, region: &str, time: &str) -> String {
     let day = time.split('T').next().unwrap_or_default();
     let (host, scope) = (format!("kafka.{region}.amazonaws.com"), format!("{day}/{region}/{SERVICE}/aws4_request"));
-    let credential = encoded(&format!("{}/{scope}", key.id.expose()));
+    let credential = percent::encode(&format!("{}/{scope}", key.id.expose()));
     let query = format!(
         "Action={SERVICE}%3AConnect&X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={credential}&X-Amz-Date={time}\
          &X-Amz-Expires={LIFETIME_SECONDS}"
     );
-    let session = key.session_token.as_ref().map(|token| format!("&X-Amz-Security-Token={}", encoded(token.expose())));
+    let session =
+        key.session_token.as_ref().map(|token| format!("&X-Amz-Security-Token={}", percent::encode(token.expose())));
     let (session, headers) = (session.unwrap_or_default(), "&X-Amz-SignedHeaders=host");
 
     // The signature covers the parameters in the order of their names.
@@ -160,23 +161,9 @@ fn signed_url(key: &AccessKey, region: &str, time: &str) -> String {
     for part in scope.split('/').chain([text.as_str()]) {
         signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &signature), part.as_bytes()).as_ref().to_vec();
     }
-    format!("https://{host}/?{query}{headers}{session}&X-Amz-Signature={}", hex(&signature))
-}
-
-/// Escapes all but the unreserved characters of RFC 3986.
-fn encoded(text: &str) -> String {
-    let form: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
-    form.replace('+', "%20").replace('*', "%2A").replace("%7E", "~")
+    format!("https://{host}/?{query}{headers}{session}&X-Amz-Signature={}", hex::encode(&signature))
 }
 
 fn hashed(text: &str) -> String {
-    hex(digest(&SHA256, text.as_bytes()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        _ = write!(text, "{byte:02x}");
-    }
-    text
+    hex::encode(digest(&SHA256, text.as_bytes()))
 }

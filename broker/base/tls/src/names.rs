@@ -1,6 +1,5 @@
 //! The names in a certificate, read as Java reads them: ACLs contain the subject letter by letter.
 
-use std::fmt::Write;
 use std::net::Ipv6Addr;
 
 use x509_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag};
@@ -183,7 +182,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>, text: fn(&Any<'_>) -> Option
     if let (Some(keyword), Some(text)) = (keyword, text(value)) {
         return format!("{keyword}={}", escaped(&text));
     }
-    format!("{}=#{}", keyword.unwrap_or(&id), hex(&der::encode(value)))
+    format!("{}=#{}", keyword.unwrap_or(&id), hex::encode(der::encode(value)))
 }
 
 /// An object identifier in dotted form. One with a number above 128 bits, the size of a UUID, is written in hex.
@@ -192,20 +191,11 @@ pub(crate) fn dotted(id: &Oid<'_>) -> String {
         bytes.iter().try_fold(0_u128, |number, byte| number.checked_mul(128).map(|it| it | u128::from(byte & 0x7f)))
     };
     let numbers: Option<Vec<_>> = id.as_bytes().split_inclusive(|byte| *byte < 0x80).map(number).collect();
-    let Some([first, rest @ ..]) = numbers.as_deref() else { return format!("#{}", hex(id.as_bytes())) };
+    let Some([first, rest @ ..]) = numbers.as_deref() else { return format!("#{}", hex::encode(id.as_bytes())) };
 
     // The first number holds two arcs.
     let top = (first / 40).min(2);
     [top, first - 40 * top].iter().chain(rest).map(u128::to_string).collect::<Vec<_>>().join(".")
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut written = String::new();
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        let _ = write!(written, "{byte:02x}");
-    }
-    written
 }
 
 pub(crate) fn text(value: &Any<'_>) -> Option<String> {

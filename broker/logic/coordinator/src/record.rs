@@ -81,7 +81,7 @@ pub(crate) mod golden {
     }
 
     fn unhex(hex: &str) -> Vec<u8> {
-        (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+        hex::decode(hex).unwrap()
     }
 
     /// A record's key and value at the highest feature levels.

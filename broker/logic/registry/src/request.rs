@@ -244,13 +244,5 @@ fn json_object(body: &[u8]) -> Result<Json, Response> {
 }
 
 fn decoded(text: &str) -> Result<String, Response> {
-    let invalid = || Response::error(400, 400, "The URL is not percent-encoded UTF-8");
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let (hex, rest) = part.split_at_checked(2).filter(|(hex, _)| !hex.starts_with('+')).ok_or_else(invalid)?;
-        bytes.push(u8::from_str_radix(hex, 16).map_err(|_| invalid())?);
-        bytes.extend(rest.as_bytes());
-    }
-    String::from_utf8(bytes).map_err(|_| invalid())
+    milena_jvm::percent::decode(text).ok_or_else(|| Response::error(400, 400, "The URL is not percent-encoded UTF-8"))
 }

@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use milena_net::kubernetes::{Api, escaped};
+use milena_jvm::percent;
+use milena_net::kubernetes::Api;
 use serde_json::Value;
 use ureq::Agent;
 
@@ -101,7 +102,7 @@ pub(super) fn all_sets(api: &Api) -> Result<Vec<Value>, String> {
 }
 
 fn list(api: &Api, (group, kind): (&str, &str), labels: &str) -> Result<Vec<Value>, String> {
-    let path = format!("{group}/namespaces/{}/{kind}?labelSelector={}", api.namespace(), escaped(labels));
+    let path = format!("{group}/namespaces/{}/{kind}?labelSelector={}", api.namespace(), percent::encode(labels));
     let list = api.get(&path).map_err(|error| format!("cannot list the {kind}: {error}"))?;
     list["items"].as_array().cloned().ok_or_else(|| format!("the list of {kind} has no items"))
 }

@@ -16,8 +16,9 @@ use std::{
 
 use clap::Args;
 use milena_config::{Sources, environment, properties};
+use milena_jvm::percent;
 use milena_metadata::scram::ScramMechanism;
-use milena_net::kubernetes::{Api, escaped};
+use milena_net::kubernetes::Api;
 
 use super::node_id;
 use crate::{
@@ -125,7 +126,7 @@ fn rack(label: &str, machine: &str, file: &Path) -> Result<String, String> {
     if let Ok(rack) = fs::read_to_string(file) {
         return Ok(rack);
     }
-    let node = Api::in_pod()?.get(&format!("/api/v1/nodes/{}", escaped(machine)));
+    let node = Api::in_pod()?.get(&format!("/api/v1/nodes/{}", percent::encode(machine)));
     let node = node.map_err(|error| format!("cannot read the labels of the machine {machine}: {error}"))?;
     let rack = node["metadata"]["labels"][label].as_str().filter(|rack| !rack.is_empty());
     let rack = rack.ok_or_else(|| format!("the machine {machine} has no label {label}"))?;

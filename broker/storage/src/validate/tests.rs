@@ -14,8 +14,7 @@ const LEADER_EPOCH: LeaderEpoch = 7;
 const FIRST_OFFSET: Offset = 100;
 
 pub(super) fn hex(text: &str) -> Vec<u8> {
-    let digits: Vec<u8> = text.chars().map(|digit| digit.to_digit(16).unwrap() as u8).collect();
-    digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    hex::decode(text).unwrap()
 }
 
 pub(super) fn t0() -> TopicPartition {

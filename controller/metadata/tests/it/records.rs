@@ -26,7 +26,7 @@ fn golden(name: &str) -> Vec<u8> {
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
         .unwrap_or_else(|| panic!("no golden bytes for {name}"));
-    (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()).collect()
+    hex::decode(line).unwrap()
 }
 
 fn partition() -> PartitionRecord {

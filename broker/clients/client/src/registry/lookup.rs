@@ -1,7 +1,8 @@
 //! Finds the schema that a record names, and the schemas that it refers to. The caller sends the requests.
 
-use std::{collections::BTreeMap, fmt::Write, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
+use milena_jvm::percent;
 use milena_schema::{Format, Json, Origin, REFERENCES_MAX, Reference, Schema, wire::SchemaId};
 
 use super::RegistryError;
@@ -56,15 +57,8 @@ impl Lookup {
 
 /// Encodes a subject for a path or a query.
 pub fn escaped(subject: &str) -> String {
-    let mut escaped = String::new();
-    for byte in subject.bytes() {
-        if (byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte)) && !matches!(subject, "." | "..") {
-            escaped.push(char::from(byte));
-        } else {
-            _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped
+    // Two dots would name the parent of the path.
+    if matches!(subject, "." | "..") { "%2E".repeat(subject.len()) } else { percent::encode(subject) }
 }
 
 /// The topic whose ACLs apply to a subject: `T` for `T-key` and `T-value`, and otherwise the subject's name.

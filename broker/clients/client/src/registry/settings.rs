@@ -82,22 +82,11 @@ fn split_url(text: &str) -> Option<(String, Option<String>)> {
     let scheme = ["http", "https"].into_iter().find(|known| known.eq_ignore_ascii_case(scheme))?;
     let (user_info, address) = match address.rsplit_once('@') {
         Some((user_info, _)) if user_info.contains('/') => return None,
-        Some((user_info, address)) => (Some(unescaped(user_info)?), address),
+        Some((user_info, address)) => (Some(milena_jvm::percent::decode(user_info)?), address),
         None => (None, address),
     };
     let url = format!("{scheme}://{}", address.trim_end_matches('/'));
     (rest::host(&url).is_some() && !url.contains(['?', '#'])).then_some((url, user_info))
-}
-
-fn unescaped(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, plain) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend(plain.bytes());
-    }
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]

@@ -131,14 +131,5 @@ pub(super) fn json<T: DeserializeOwned>(znode: &KafkaZnode) -> Option<T> {
 
 /// Reverses the URL encoding of `Sanitizer.sanitize`.
 pub(super) fn desanitize(text: &str) -> Option<String> {
-    let (mut rest, mut decoded) = (text.bytes(), Vec::new());
-    while let Some(byte) = rest.next() {
-        let mut digit = || char::from(rest.next()?).to_digit(16);
-        decoded.push(match byte {
-            b'%' => (16 * digit()? + digit()?) as u8,
-            b'+' => b' ',
-            byte => byte,
-        });
-    }
-    String::from_utf8(decoded).ok()
+    milena_jvm::percent::decode(&text.replace('+', " "))
 }

@@ -174,12 +174,7 @@ impl Encoder<'_> {
     }
 
     fn long(&mut self, number: i64) {
-        let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
-        while zigzag >= 0x80 {
-            self.out.push(zigzag as u8 | 0x80);
-            zigzag >>= 7;
-        }
-        self.out.push(zigzag as u8);
+        crate::wire::put_varint(&mut self.out, ((number << 1) ^ (number >> 63)) as u64);
     }
 }
 
