@@ -31,6 +31,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("fetch/backlog-does-not-wait", backlog_does_not_wait),
     shared("fetch/negative-fields", negative_fields),
     shared("fetch/negative-limit-behind-unknown", negative_limit_behind_unknown),
+    shared("fetch/session-with-a-negative-limit", negative_limit_in_a_session),
     shared("fetch/unknown-partitions-come-last", unknown_partitions_come_last),
     shared("fetch/aborted-transactions-of-a-backlog", aborted_transactions_of_a_backlog),
     shared("fetch/errors-of-every-version", errors_of_every_version),
@@ -381,6 +382,22 @@ fn session_contents(context: &mut Context<'_>) -> Outcome {
         fill(context, topic, 0, 1)?;
     }
     Ok(())
+}
+
+/// A negative limit fails the first partition of the session, although only the second has news.
+fn negative_limit_in_a_session(context: &mut Context<'_>) -> Outcome {
+    let id = context.create_topic("fetch-negative-session", 2, &[])?;
+    let topic = Topic { name: "fetch-negative-session", id };
+    fill(context, topic, 0, 1)?;
+    fill(context, topic, 1, 1)?;
+    let mut connection = context.connect()?;
+    let both = fetch(13, topic, vec![from_offset(0, 2), from_offset(1, 2)]);
+    let session = ask(context, &mut connection, "full".to_owned(), 13, &in_session(both, (0, 0)))?.session_id;
+
+    let nothing = fetch(13, topic, Vec::new()).with_topics(Vec::new());
+    ask(context, &mut connection, "quiet".to_owned(), 13, &in_session(nothing, (session, 1)))?;
+    let second = fetch(13, topic, vec![from_offset(1, 0)]).with_max_bytes(-1);
+    ask(context, &mut connection, "negative".to_owned(), 13, &in_session(second, (session, 2))).map(drop)
 }
 
 /// A partition that is named and forgotten is answered only if its session ends with it.

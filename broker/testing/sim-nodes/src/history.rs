@@ -25,6 +25,8 @@ pub(crate) struct History {
     read: BTreeMap<(i32, i64), Value>,
     /// Acknowledged with `acks=all`, and not taken by a fault since.
     pub(crate) batches: Vec<Batch>,
+    /// How many acknowledged records the application of a standby pair has found here at its last check.
+    pub(crate) standby_records: usize,
     /// The keys of the acknowledged records of the large partitions, by topic and offset. A key leaves before it is written again.
     pub(crate) large: BTreeMap<&'static str, BTreeMap<i64, Vec<u8>>>,
     /// The batches that a fault has left after a gap in every log that has them.
@@ -54,6 +56,11 @@ pub(crate) struct History {
 }
 
 impl History {
+    /// How many acknowledged writes the checks look for.
+    pub(crate) fn writes(&self) -> usize {
+        self.acknowledged.len() + self.standby_records
+    }
+
     pub(crate) fn of(producing: usize) -> Self {
         Self { producing, ..Self::default() }
     }

@@ -77,7 +77,11 @@ pub(crate) fn run(seed: u64, choice: &Choice) -> Result<Outcome, String> {
     simulate(&pair, &mut clients).map_err(|violation| format!("{violation}\n{}", pair.report()))?;
 
     let (source, copy) = (pair.source.history.lock(), pair.copy.history.lock());
-    Ok(Outcome { simulated: process::now(), batches: copy.batches.len(), faults: source.faults + copy.faults })
+    Ok(Outcome {
+        simulated: process::now(),
+        writes: source.writes().max(copy.writes()),
+        faults: source.faults + copy.faults,
+    })
 }
 
 /// The worlds of the source and the copy. That of the source decides the kinds that need both.

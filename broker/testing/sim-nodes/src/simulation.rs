@@ -39,7 +39,8 @@ pub(crate) static LAST_PROGRESS: Mutex<Option<Duration>> = Mutex::new(None);
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) simulated: Duration,
-    pub(crate) batches: usize,
+    /// How many acknowledged writes the checks have looked for.
+    pub(crate) writes: usize,
     pub(crate) faults: usize,
 }
 
@@ -78,7 +79,7 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     }
     compare_images(&cluster)?;
     let history = cluster.history.lock();
-    Ok(Outcome { simulated: process::now(), batches: history.batches.len(), faults: history.faults })
+    Ok(Outcome { simulated: process::now(), writes: history.writes(), faults: history.faults })
 }
 
 /// Everything outside of the nodes. It ends when all clients have ended and the cluster is whole.

@@ -1,5 +1,10 @@
 //! Objects that the store loses while the disks still have their records, and afterwards.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use milena_metrics::verification::{self, Verdict, Verification};
+
 use super::*;
 
 impl Cluster {
@@ -35,6 +40,21 @@ impl Cluster {
         until("the first segment is dropped", || (1..=2).all(|id| !cluster.has_segment(id, 0)).then_some(()));
         fs::remove_file(&objects[2].0).unwrap();
         (cluster, objects)
+    }
+
+    /// Sends VerifyPartition to one broker; `milena verify` would look for the present leader. `None` while the work goes on.
+    fn verify_at(&self, id: i32) -> Option<Verification> {
+        let request = verification::Request { id: 1, topic: TOPIC.to_owned(), partition: 0, prefer: None };
+        let frame = [&verification::KEY.to_be_bytes()[..], &[0; 8], &serde_json::to_vec(&request).unwrap()].concat();
+        let mut stream = TcpStream::connect(self.address(id)).unwrap();
+        stream.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat()).unwrap();
+
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).unwrap();
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        stream.read_exact(&mut response).unwrap();
+        assert_eq!(response[..6], [0; 6], "{}", String::from_utf8_lossy(&response));
+        serde_json::from_slice(&response[6..]).unwrap()
     }
 
     fn has_segment(&self, id: i32, base_offset: i64) -> bool {
@@ -97,6 +117,19 @@ fn local_retention_uploads_lost_objects_first_and_a_later_loss_is_reported() {
     fs::remove_file(&objects[0].0).unwrap();
     let (code, said) = cluster.verify("");
     assert!(code == 1 && said.contains("t-0 damaged: The tier lacks offsets between 0 and 0"), "{said}");
+}
+
+/// A former leader reported objects as lost that its successor had removed.
+#[test]
+fn a_leader_without_current_metadata_reports_no_loss() {
+    let (mut cluster, objects) = Cluster::with_last_local_copies();
+    let leader = cluster.leader();
+    (1..=3).filter(|id| *id != leader).for_each(|id| cluster.kill(id));
+    fs::remove_file(&objects[0].0).unwrap();
+
+    let Verification { verdict, findings, .. } = until("the verification ends", || cluster.verify_at(leader));
+    assert_eq!(verdict, Verdict::NotSeen, "{findings:?}");
+    assert!(findings.iter().any(|finding| finding.ends_with("metadata may be outdated")), "{findings:?}");
 }
 
 #[test]

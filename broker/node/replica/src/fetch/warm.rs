@@ -266,11 +266,18 @@ mod tests {
     use milena_protocol::records::BatchBuilder;
     use milena_protocol::types::{Offset, TopicPartition};
     use milena_storage::{Descriptors, Disk, Log, LogConfig, OpenLog, OsDisk, Reason, SimDisk};
-    use rustix::fs::{Advice, fadvise, fstatfs};
+    use rustix::fs::{Advice, fadvise, statfs};
 
     use super::*;
 
     const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+
+    /// A tmpfs never drops its pages, and `/tmp` is often one.
+    fn dir_on_a_device() -> tempfile::TempDir {
+        let dirs = [std::env::temp_dir(), "/var/tmp".into()].map(tempfile::tempdir_in);
+        let found = dirs.into_iter().flatten().find(|dir| statfs(dir.path()).unwrap().f_type != TMPFS);
+        found.expect("this test needs a TMPDIR on a disk")
+    }
 
     fn batch(offset: Offset, value_bytes: usize) -> BytesMut {
         let value = vec![7; value_bytes];
@@ -339,16 +346,13 @@ mod tests {
             |log| _ = log.append_as_follower(&batch(100, 5), 60_000).unwrap(),
         ];
         for cause in causes {
-            let dir = tempfile::tempdir().unwrap();
+            let dir = dir_on_a_device();
             let path = dir.path().join("topic-0/00000000000000000000.log");
             let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
             for offset in 0..100 {
                 log.append_as_follower(&batch(offset, 10_000), 0).unwrap();
             }
             let file = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
-            if fstatfs(&file).unwrap().f_type == TMPFS {
-                return;
-            }
             assert!(is_warm(&log, 1) && is_warm(&log, 99));
 
             file.write_all_at(&[0], (100 * size - 5) as u64).unwrap();
@@ -450,7 +454,7 @@ mod tests {
     /// A seek read batch headers from the device on the connection's thread.
     #[test]
     fn a_seek_tells_when_it_would_wait_for_the_device() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = dir_on_a_device();
         let mut log = open_on(Arc::new(OsDisk), dir.path().join("topic-0"));
         for offset in 0..100 {
             log.append_as_follower(&batch(offset, 10_000), 0).unwrap();
@@ -464,7 +468,7 @@ mod tests {
 
         file.sync_data().unwrap();
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
-        assert!(would_block(20) || fstatfs(&file).unwrap().f_type == TMPFS);
+        assert!(would_block(20));
         assert!(!would_block(99), "the places of the newest batches are in memory");
         assert!(is_served(&log, 20, 1) && !would_block(20));
     }
