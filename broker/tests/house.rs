@@ -172,12 +172,12 @@ fn calls_of_linux_stay_in_a_few_modules() {
         "base/zookeeper/src/local.rs",
         "clients/tools/src/signals.rs",
         "node/replica/src/process_memory.rs",
-        "storage/src/disk/os.rs",
-        "storage/src/disk/os_lock.rs",
-        "storage/src/disk/resident.rs",
         "src/cli/docker/setup.rs",
         "src/cli/stop.rs",
         "src/monitoring/collect/process.rs",
+        "storage/src/disk/os.rs",
+        "storage/src/disk/os_lock.rs",
+        "storage/src/disk/resident.rs",
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut files = sources_of(product());

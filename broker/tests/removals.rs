@@ -95,7 +95,7 @@ fn files() -> Vec<(String, String)> {
         paths.map(|path| (path.strip_prefix(root).expect("it was found below").display().to_string(), code(&path)));
     // The disks implement these calls.
     let is_exempt = |name: &str| {
-        let is_wrapper = name.ends_with("lying_disk.rs") || name == "storage/src/log_file.rs";
+        let is_wrapper = name == "storage/src/log_file.rs";
         name.ends_with("tests.rs") || name.starts_with("storage/src/disk") || is_wrapper
     };
     named.filter(|(name, _)| !is_exempt(name)).collect()

@@ -27,7 +27,6 @@ mod logged_errors;
 mod mirroring;
 mod mixed;
 mod moving;
-mod planted;
 mod questions;
 mod raw;
 mod readable;
@@ -193,12 +192,6 @@ enum Task {
         #[arg(long)]
         log: bool,
     },
-    /// The tests of the tests: each planted bug must be noticed by the part of the suite that is there for it.
-    Planted {
-        /// Only the bugs with this in their names.
-        #[arg(long)]
-        only: Option<String>,
-    },
     /// Nodes with files of the ZooKeeper era form one cluster through a real Apache ZooKeeper.
     Zookeeper {
         /// Only the cases with this in their names.
@@ -338,7 +331,6 @@ fn run(task: Task) -> Outcome<bool> {
             check_names(only.as_deref(), faults::names())?;
             Ok(faults::run(&faults::Plan { only, seed, rounds, log }, &tools))
         }
-        Task::Planted { only } => planted::run(&tools, only.as_deref()),
         Task::Zookeeper { only } => zookeeper::run(&tools, only.as_deref()),
         Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),

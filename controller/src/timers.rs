@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use milena_storage::planted::{self, Bug};
-
 /// The shortest time between two heartbeats of the leader. Followers of release 0.1.0 stand for election after 600 ms.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// A lower `controller.quorum.election.timeout.ms` would end before the next heartbeat.
@@ -29,10 +27,6 @@ impl Timers {
     /// From `controller.quorum.election.timeout.ms` and `controller.quorum.fetch.timeout.ms`. Kafka's candidate waits
     /// between one and two election timeouts, and its leader resigns after one and a half fetch timeouts.
     pub(crate) fn new(election_timeout: Duration, fetch_timeout: Duration) -> Self {
-        if planted::is(Bug::ImpatientQuorum) {
-            let [heartbeat, election, lease] = [100, 200, 400].map(Duration::from_millis);
-            return Self { heartbeat, election, lease };
-        }
         let heartbeat = election_timeout.max(ELECTION_TIMEOUT_MIN);
         let election = heartbeat * 3 / 2;
         // Candidates draw their timeouts between the two. A narrow range would split the votes again and again.

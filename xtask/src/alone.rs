@@ -146,17 +146,17 @@ pub(crate) fn earlier_build(commit: &str) -> Outcome<(Command, PathBuf)> {
 }
 
 /// All moves from real Apache Kafkas and back, or some of them.
-pub(crate) fn moving(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
+pub(crate) fn moving(only: Option<&str>) -> Outcome<bool> {
     Tools::install(&[Tool::Librdkafka, Tool::Kafka, Tool::Kafka3, Tool::OldKafkas])?;
-    let mut arguments = vec!["moving", if is_planted { "--planted" } else { "--all" }];
+    let mut arguments = vec!["moving", "--all"];
     arguments.extend(option("--only", only));
     compat_alone(&arguments)
 }
 
 /// All cases of mirrors, or some of them.
-pub(crate) fn mirroring(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
+pub(crate) fn mirroring(only: Option<&str>) -> Outcome<bool> {
     Tools::install(&[Tool::Librdkafka, Tool::Curl, Tool::Kafka, Tool::Kafka3, Tool::OldKafkas, Tool::FranzGo])?;
-    let mut arguments = vec!["mirroring", if is_planted { "--planted" } else { "--all" }];
+    let mut arguments = vec!["mirroring", "--all"];
     arguments.extend(option("--only", only));
     compat_alone(&arguments)
 }
@@ -187,16 +187,9 @@ pub(crate) fn faults(only: Option<&str>, seed: Option<u64>, rounds: u32) -> Outc
     compat_alone(&arguments)
 }
 
-/// Checks that the tests notice each planted bug whose name contains `only`.
-pub(crate) fn planted(only: Option<&str>) -> Outcome<bool> {
-    let mut arguments = vec!["planted"];
-    arguments.extend(option("--only", only));
-    compat_alone(&arguments)
-}
-
 /// Simulates the replication of a partition.
-pub(crate) fn simulate(seeds: u64, seed: u64, planted: Option<&str>) -> Outcome<bool> {
-    Ok(run(simulator("simulate", seeds, seed)?.args(option("--planted", planted))).is_ok())
+pub(crate) fn simulate(seeds: u64, seed: u64) -> Outcome<bool> {
+    Ok(run(&mut simulator("simulate", seeds, seed)?).is_ok())
 }
 
 /// Simulates whole nodes.

@@ -13,13 +13,14 @@ use crate::shell::{Outcome, cargo, say, workspace};
 ///
 /// Cargo chooses the features of third-party crates by the packages that are selected. So every build here selects the whole
 /// workspace and its examples, and finds these crates as the others left them.
-pub(crate) const PROGRAMS: [&str; 5] = ["build", "--workspace", PLANTED_BUGS, "--bins", "--examples"];
+pub(crate) const PROGRAMS: [&str; 4] = ["build", "--workspace", "--bins", "--examples"];
 /// All test programs.
-pub(crate) const TESTS: [&str; 4] = ["build", "--workspace", PLANTED_BUGS, "--tests"];
-/// The bugs of docs/planted-bugs.md. None acts unless a test names it, so one build serves all tests.
-const PLANTED_BUGS: &str = "--features=milena/planted-bugs,milena-sim-nodes/planted-bugs";
+pub(crate) const TESTS: [&str; 3] = ["build", "--workspace", "--tests"];
 /// The compatibility runner. One small example gives third-party crates the features that they have in [`PROGRAMS`].
-pub(crate) const COMPAT: [&str; 5] = ["build", "--workspace", PLANTED_BUGS, "--bin=compat", "--example=clean"];
+pub(crate) const COMPAT: [&str; 4] = ["build", "--workspace", "--bin=compat", "--example=clean"];
+
+/// Names the script that compiles our crates.
+const WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
 
 /// Makes cargo print messages that [`Built::read`] understands, and errors for people.
 pub(crate) const MESSAGES: &str = "--message-format=json-render-diagnostics";
@@ -45,8 +46,15 @@ impl Built {
     /// The command of a build; its standard output is for [`Built::read`].
     pub(crate) fn command(arguments: &[&str]) -> Command {
         let mut command = cargo(arguments.iter().copied().chain([MESSAGES, "--color=never"]));
+        command.env(WRAPPER, workspace().join(".ci/compiler"));
+        command
+    }
+
+    /// The same with optimisation and without lints, for the tree at `root`.
+    pub(crate) fn optimising_command(root: &Path, arguments: &[&str]) -> Command {
+        let mut command = Self::command(arguments);
         // With optimisation, an incremental build is no faster.
-        command.env("RUSTC_WORKSPACE_WRAPPER", workspace().join(".ci/compiler")).env("CARGO_INCREMENTAL", "0");
+        command.env(WRAPPER, root.join(".ci/optimising-compiler")).env("CARGO_INCREMENTAL", "0").current_dir(root);
         command
     }
 
@@ -89,6 +97,12 @@ impl Built {
     pub(crate) fn program(&self, name: &str) -> Outcome<PathBuf> {
         let mut programs = self.executables().filter(|(message, _)| message["profile"]["test"] == false);
         let found = programs.find(|(message, _)| message["target"]["name"] == name);
+        Ok(found.ok_or_else(|| format!("cargo does not say where it built {name}"))?.1)
+    }
+
+    /// The program or the test program of this name.
+    pub(crate) fn executable(&self, name: &str) -> Outcome<PathBuf> {
+        let found = self.executables().find(|(message, _)| message["target"]["name"] == name);
         Ok(found.ok_or_else(|| format!("cargo does not say where it built {name}"))?.1)
     }
 

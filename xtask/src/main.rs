@@ -14,6 +14,7 @@ mod mutants;
 mod package;
 mod parts;
 mod pgo;
+mod planted;
 mod release;
 mod setup;
 mod shell;
@@ -127,9 +128,9 @@ enum Task {
         #[arg(long, default_value_t = 5)]
         rounds: u32,
     },
-    /// Whether the tests notice the bugs of docs/planted-bugs.md.
+    /// Whether the tests notice the bugs of xtask/planted-bugs.txt.
     Planted {
-        /// Only the bugs with this in their names.
+        /// Only the bugs with this in their names or in their checks (commas between several).
         #[arg(long)]
         only: Option<String>,
     },
@@ -141,7 +142,7 @@ enum Task {
         /// Begins with this seed.
         #[arg(long, default_value_t = 0)]
         seed: u64,
-        /// Plants a bug, which must be found: one of the names in docs/planted-bugs.md, or `all`.
+        /// Runs `cargo xtask planted` for this bug, or for `all` bugs of this simulator.
         #[arg(long)]
         planted: Option<String>,
     },
@@ -278,16 +279,21 @@ fn main() -> ExitCode {
         Task::Record { only, outdated } => alone::record(only.as_deref(), outdated),
         Task::KafkaTests(options) => kafka_tests::run_selected(&options),
         Task::Faults { only, seed, rounds } => alone::faults(only.as_deref(), seed, rounds),
-        Task::Planted { only } => alone::planted(only.as_deref()),
-        Task::Simulate { seeds, seed, planted } => alone::simulate(seeds, seed, planted.as_deref()),
+        Task::Planted { only } => planted::alone(only.as_deref()),
+        Task::Simulate { planted: Some(bug), .. } => {
+            planted::alone(Some(if bug == "all" { "simulate " } else { &bug }))
+        }
+        Task::Simulate { seeds, seed, .. } => alone::simulate(seeds, seed),
         Task::SimulateNodes { seeds, seed, log, only, without, mirror } => {
             alone::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref(), mirror)
         }
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, tiered, minutes, seed } => alone::cluster_faults(groups, tiered, minutes, seed),
         Task::Upgrade { from } => alone::upgrade(&from),
-        Task::Moving { only, planted } => alone::moving(only.as_deref(), planted),
-        Task::Mirroring { only, planted } => alone::mirroring(only.as_deref(), planted),
+        Task::Moving { only, planted: true } => planted::alone(only.as_deref().or(Some("compat moving"))),
+        Task::Moving { only, .. } => alone::moving(only.as_deref()),
+        Task::Mirroring { only, planted: true } => planted::alone(only.as_deref().or(Some("compat mirroring"))),
+        Task::Mirroring { only, .. } => alone::mirroring(only.as_deref()),
         Task::Schemas { lint: true, .. } => Tools::install(&[Tool::Kafka, Tool::SchemaClients, Tool::Linters])
             .and_then(|it| it.lint_schema_programs())
             .map(|()| true),

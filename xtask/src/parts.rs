@@ -58,8 +58,10 @@ pub(crate) enum When {
 pub(crate) enum Input {
     /// None: it builds what it needs.
     Source,
-    /// The build with assertions and planted bugs, or the binary in `MILENA_BIN`.
+    /// The gate's build, or the binary in `MILENA_BIN`.
     TestBuild,
+    /// The same with a little optimisation, for long runs under load.
+    Optimised,
     /// The two binaries of a release.
     Release,
 }

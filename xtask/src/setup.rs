@@ -25,6 +25,7 @@ pub(crate) struct Setup {
     pub(crate) built: Built,
     /// The binaries for amd64 and arm64, if the part tests a release.
     pub(crate) release: Option<[PathBuf; 2]>,
+    input: Input,
     seed: u64,
 }
 
@@ -39,6 +40,7 @@ impl Setup {
             missing: tools.install_possible(of_build),
             built: Built::default(),
             release: None,
+            input: part.input,
             seed,
         };
 
@@ -61,7 +63,10 @@ impl Setup {
 
     /// Returns the command that builds the workspace. It leaves `compat` out if librdkafka cannot be built.
     pub(crate) fn build(&self, arguments: &[&str]) -> Command {
-        let mut build = Built::command(arguments);
+        let mut build = match self.input {
+            Input::Optimised => Built::optimising_command(&workspace(), arguments),
+            _ => Built::command(arguments),
+        };
         build.args(self.missing.among(&[Tool::Librdkafka]).map(|_| "--exclude=milena-compat-tests"));
         build
     }

@@ -95,6 +95,14 @@ pub(crate) fn output_of(command: &mut Command) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
+/// The files of the workspace that git does not ignore.
+pub(crate) fn files_in_git() -> Outcome<Vec<String>> {
+    let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
+    let files = output_of(Command::new("git").args(arguments).current_dir(workspace())).ok_or("no git ls-files")?;
+    // Git still lists a file that was removed.
+    Ok(files.split('\0').filter(|file| workspace().join(file).is_file()).map(str::to_owned).collect())
+}
+
 /// Whether a program of this name is in `PATH`.
 pub(crate) fn is_installed(program: &str) -> bool {
     std::env::var_os("PATH").is_some_and(|path| {

@@ -99,7 +99,7 @@ impl Background {
     }
 }
 
-fn with_lowest_priority(command: &Command) -> Command {
+pub(crate) fn with_lowest_priority(command: &Command) -> Command {
     let mut nice = Command::new("nice");
     nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).current_dir(workspace());
     for (name, value) in command.get_envs() {

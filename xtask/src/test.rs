@@ -9,7 +9,7 @@ use crate::{
     built::TESTS,
     gate::{Entry, Gate},
     setup::Setup,
-    shell::{Outcome, cargo, output_of, say, workspace},
+    shell::{Outcome, cargo, files_in_git, output_of, say, workspace},
     side_by_side::{Background, Job, job},
     tools::{
         Tool::{
@@ -38,26 +38,22 @@ const CLUSTERS: [Line; 3] = [
     ("compat reassignments --rounds 4", &[Librdkafka]),
 ];
 /// Not beside [`CLUSTERS`]: their copies of the mounts would keep a disk that has lost its power.
-const DISKS: [Line; 5] = [
+const DISKS: [Line; 4] = [
     ("compat faults --rounds 2", &[Librdkafka]),
-    ("compat planted", &[Librdkafka]),
     ("compat full-cluster --only retention.bytes,enlarge", &[Librdkafka]),
     ("compat crash-groups --rounds 5", &[Librdkafka]),
     ("compat crash --rounds 15", &[Librdkafka]),
 ];
 
-/// These only compute. A search for a planted bug ends at the seed that finds it.
-const COMPUTATIONS: [Line; 10] = [
+/// These only compute.
+const COMPUTATIONS: [Line; 7] = [
     ("xtask kafka-tests --lint", &[KafkaTests]),
     ("xtask schemas --lint", &[Kafka, SchemaClients, Linters]),
     ("simulate --seeds 100", &[]),
-    ("simulate --seeds 1000 --planted all", &[]),
     ("simulate-nodes --seeds 5", &[]),
     ("simulate-nodes --seeds 2 --seed 11 --only damage,kill,stop,cut,tiering,compaction,reassignments", &[]),
-    ("simulate-nodes --seeds 60 --planted", &[]),
     ("simulate-nodes --mirror --seeds 1 --only kill,cut,compaction,pauses,old-formats", &[]),
     ("simulate-nodes --mirror --seeds 1 --only standby,kill,cut", &[]),
-    ("simulate-nodes --mirror --seeds 5 --planted", &[]),
 ];
 
 const FORMAT: &str = "format (cargo fmt --all --check)";
@@ -78,7 +74,7 @@ pub(crate) fn check() -> Outcome<bool> {
     Ok(gate.finish(false))
 }
 
-/// Clippy without the planted bugs, and `cargo doc`.
+/// Clippy and `cargo doc`.
 pub(crate) fn lints_and_documentation() -> [Job; 2] {
     // With the examples, third-party crates have the features under which clippy has checked them already.
     let mut doc = cargo(["doc", "--workspace", "--lib", "--bins", "--examples", "--no-deps", "--keep-going"]);
@@ -107,7 +103,6 @@ pub(crate) fn lints(gate: &mut Gate, setup: &mut Setup) -> Outcome {
         "lock file of broker/testing/fuzz",
         cargo(["update", "--quiet", "--workspace", "--locked"]).current_dir(&fuzz),
     );
-    gate.count("a user's build has no planted bug", !has_planted_bugs()?);
 
     // Advisories are left out: they need a database from the network, and change without a commit.
     let mut deny = Command::new(Tools::at_default().cargo_deny());
@@ -129,7 +124,7 @@ pub(crate) fn run(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     scenarios(gate, setup)?;
 
     for (title, lines) in
-        [("three nodes that break, and the guides", &CLUSTERS[..]), ("crashes, disk trouble and planted bugs", &DISKS)]
+        [("three nodes that break, and the guides", &CLUSTERS[..]), ("crashes and disk trouble", &DISKS)]
     {
         gate.section(title);
         let jobs = possible(gate, setup, lines)?;
@@ -181,23 +176,15 @@ fn format() -> Command {
 
 /// Checks each file in git that has a name with `.sh`, or a first line that names a shell.
 fn shellcheck() -> Outcome<Command> {
-    let files =
-        output_of(Command::new("git").args(["ls-files", "-z"]).current_dir(workspace())).ok_or("no git ls-files")?;
     let names_shell =
         |line: &str| line.starts_with("#!") && line.split([' ', '/']).any(|word| ["sh", "bash"].contains(&word));
-    let scripts = files.split('\0').filter(|file| {
+    let scripts = files_in_git()?.into_iter().filter(|file| {
         Path::new(file).extension().is_some_and(|extension| extension == "sh")
             || fs::read_to_string(workspace().join(file)).is_ok_and(|text| text.lines().next().is_some_and(names_shell))
     });
     let mut command = Command::new("shellcheck");
     command.args(scripts).current_dir(workspace());
     Ok(command)
-}
-
-/// Whether `cargo build` would give a crate of the broker the feature `planted-bugs`.
-fn has_planted_bugs() -> Outcome<bool> {
-    let features = output_of(&mut cargo(["tree", "--package=milena", "--edges=normal", "--format={f}"]));
-    Ok(features.ok_or("no cargo tree")?.contains("planted-bugs"))
 }
 
 fn packages_with_house_test() -> Outcome<Vec<String>> {

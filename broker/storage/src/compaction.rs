@@ -30,7 +30,6 @@ use milena_protocol::types::{Offset, ProducerId, Timestamp};
 use crate::disk::PIECE_BYTES;
 use crate::error::{CorruptFile, DiskError, ReadError};
 use crate::log_config::LogConfig;
-use crate::planted::{self, Bug};
 use crate::scan::{BatchScan, ScannedBatch};
 use crate::segment::{LOG, Place, Segment, SegmentSizes};
 use crate::transaction_index::AbortedTransaction;
@@ -499,7 +498,6 @@ fn aborted_transactions(log: &Cleanable, from: Offset, to: Offset) -> Result<Vec
     let first = log.segments.partition_point(|segment| segment.base_offset() <= from).saturating_sub(1);
     let mut found = Vec::new();
     for segment in log.segments.iter().skip(first) {
-        let from = if planted::is(Bug::ReopenAbortedTransactions) { log.log_start_offset } else { from };
         if segment.collect_aborted(from, to, &mut found)? {
             break;
         }

@@ -22,7 +22,6 @@ mod log_file;
 pub mod offset_index;
 mod open_log;
 mod partition_dir;
-pub mod planted;
 pub mod producer_state;
 mod recovery;
 pub mod removal;

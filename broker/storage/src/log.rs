@@ -42,7 +42,6 @@ use crate::last_markers::LastMarkers;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_config::LogConfig;
 use crate::open_log::{OpenLog, RecoveryReport};
-use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
 use crate::recovery;
 use crate::removal::Reason;
@@ -433,7 +432,7 @@ impl Log {
 
     /// Everything below is on stable storage; for `recovery-point-offset-checkpoint`.
     pub fn recovery_point(&self) -> Offset {
-        if planted::is(Bug::RecoveryPointAhead) { self.log_end_offset } else { self.recovery_point }
+        self.recovery_point
     }
 
     /// Records appended since the last sync: what `flush.messages` counts.

@@ -18,7 +18,6 @@ use crate::append_origin::AppendOrigin;
 use crate::error::{
     InvalidProducerEpoch, InvalidTxnState, OutOfOrderSequence, ProducerStateError, TransactionCoordinatorFenced,
 };
-use crate::planted::{self, Bug};
 use crate::transaction_index::AbortedTransaction;
 use crate::verification::{TransactionalWriter, Verification, VerificationGuard, Verifications};
 
@@ -82,9 +81,7 @@ impl ProducerState {
 
     /// The log has come to `offset`. Forgets the source's producers if that is the first time at or after the stop offset.
     pub(crate) fn reach(&mut self, offset: Offset) {
-        if self.stop_offset.take_if(|stop_offset| offset >= *stop_offset).is_some()
-            && !planted::is(Bug::KeepSourceProducers)
-        {
+        if self.stop_offset.take_if(|stop_offset| offset >= *stop_offset).is_some() {
             // Only an unclean election leaves a transaction open here. Without its producer no marker could end it.
             self.producers.retain(|_, entry| entry.current_txn_first_offset.is_some());
         }

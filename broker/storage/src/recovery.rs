@@ -28,7 +28,6 @@ use crate::disk::DirEntry;
 use crate::error::{CorruptFile, DiskError, InconsistentTopicId, ReadError, StorageError};
 use crate::leader_epochs::LeaderEpochs;
 use crate::open_log::{OpenLog, RecoveryReport};
-use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
 use crate::removal::{self, Reason};
 use crate::replay::{apply, replay, walk_headers};
@@ -70,7 +69,7 @@ pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, Storage
     let listing = loader.finish_interrupted_work()?;
     loader.topic_id(&listing)?;
     let (mut files, snapshots) = loader.files(&listing)?;
-    if !planted::is(Bug::OverflowSegment) && loader.rename_overflowing_segments(&files)? {
+    if loader.rename_overflowing_segments(&files)? {
         files = loader.files(&loader.list()?)?.0;
     }
     loader.load(&files, snapshots, &listing)
@@ -172,7 +171,7 @@ impl Loader<'_> {
         let open = self.open;
         let mut segments: Vec<Arc<Segment>> =
             files.iter().map(|(&base, files)| Arc::new(Segment::existing(self.place, base, files, open.now))).collect();
-        let first_unflushed = if open.clean_shutdown || planted::is(Bug::TrustStaleCheckpoint) {
+        let first_unflushed = if open.clean_shutdown {
             segments.len()
         } else {
             segments.partition_point(|segment| segment.base_offset() <= open.recovery_point).saturating_sub(1)
@@ -255,13 +254,6 @@ impl Loader<'_> {
             self.report.has_unlisted_holes |= unless_damaged(has_hole(&segments))? == Some(true);
         }
         check_recovered(&leader_epochs, &snapshots, log_end_offset)?;
-
-        if planted::is(Bug::ForgetProducerState) {
-            producers = ProducerState::default();
-        }
-        if planted::is(Bug::ReuseOffset) && log_end_offset > log_start_offset {
-            log_end_offset -= 1;
-        }
 
         Ok(Loaded {
             segments,
@@ -401,7 +393,7 @@ impl Loader<'_> {
         end: &mut Offset,
     ) -> Result<bool, StorageError> {
         let mut aborted = Vec::new();
-        let mut scanned = self.scan(segment, |header, marker| {
+        let scanned = self.scan(segment, |header, marker| {
             *tail.leader_epochs_changed |= assign_newer(tail.leader_epochs, header);
             aborted.extend(apply(tail.producers, header, marker));
         })?;
@@ -412,9 +404,6 @@ impl Loader<'_> {
         }
 
         *end = scanned.next_offset;
-        if planted::is(Bug::KeepTornTail) {
-            scanned.recovered.valid_bytes = scanned.file_bytes;
-        }
         let valid_bytes = scanned.recovered.valid_bytes;
         let is_cut = valid_bytes < scanned.file_bytes;
         if is_cut {

@@ -39,7 +39,6 @@ pub use self::scratch::provide_decompression_buffers;
 use self::walk::{Walked, walk};
 use crate::append_origin::AppendOrigin;
 use crate::log_config::{CompressionType, LogConfig};
-use crate::planted::{self, Bug};
 
 /// First version of Produce that must hold exactly one batch of format 2 for each partition.
 const FIRST_PRODUCE_OF_BATCHES: i16 = 3;
@@ -214,7 +213,7 @@ pub fn prepare(
     // The survey reports no error, so a wrong checksum comes before any fault of a record.
     let is_uncompressed = header.attributes.codec() == Ok(Codec::None);
     let (computed, surveyed) = if is_uncompressed { checksum_and_survey(&view) } else { (view.computed_crc(), None) };
-    if computed != header.crc && !planted::is(Bug::SkipCrcOfProducers) {
+    if computed != header.crc {
         return Err(ValidationError::WrongCrc { stored: header.crc, computed });
     }
     let source = header.attributes.codec().map_err(|id| ValidationError::UnknownCodec { id })?;

@@ -18,7 +18,6 @@ use parking_lot::RwLock;
 
 use crate::error::{CorruptFile, OffsetOutOfRange, ReadError};
 use crate::leader_epochs::{EpochEndOffset, LeaderEpochs};
-use crate::planted::{self, Bug};
 use crate::scan::BatchScan;
 use crate::segment::{LOG, Segment, WIDE_GAP};
 use crate::transaction_index::AbortedTransaction;
@@ -437,11 +436,6 @@ impl View {
                 continue;
             };
             let first_batch_offset = first.base_offset;
-            if planted::is(Bug::CallGapsDamage) && !self.may_have_holes && first_batch_offset > start {
-                return Err(
-                    CorruptFile { path: segment.path(LOG), position: first.position, reason: "a gap".into() }.into()
-                );
-            }
             let end = self.position_in(index, upper_bound)?;
             let available = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
             let first_batch_bytes = first.size as usize;

@@ -3,7 +3,6 @@
 mod configuration;
 mod links;
 mod log_lines;
-mod planted_bugs;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -65,11 +64,6 @@ fn the_compatibility_page_says_what_is_served() {
 #[test]
 fn the_configuration_reference_says_what_the_tables_say() {
     check_generated("docs/configuration-reference.md", &configuration::page());
-}
-
-#[test]
-fn the_page_of_planted_bugs_says_what_the_code_says() {
-    check_generated("docs/planted-bugs.md", &planted_bugs::page());
 }
 
 #[test]

@@ -45,19 +45,7 @@ fn killed_with_an_unreplicated_record() -> (Cluster, PathBuf) {
 /// The old log counted as that of the last leader, and both other replicas truncated what was acknowledged since.
 #[test]
 fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
-    check_returned_disk(None);
-}
-
-#[cfg(feature = "planted-bugs")]
-#[test]
-#[should_panic(expected = "the returned disk is not doubted")]
-fn a_node_that_trusts_a_returned_disk_is_noticed() {
-    check_returned_disk(Some("TrustReturnedDisk"));
-}
-
-fn check_returned_disk(planted_bug: Option<&'static str>) {
     let (mut cluster, disk) = killed_with_an_unreplicated_record();
-    cluster.planted_bug = planted_bug;
 
     swap(&disk);
     cluster.start_all();

@@ -25,8 +25,7 @@ use crate::{
     cluster::{Release, Tools},
     faults::needs_loop_mounts,
     moving::site::{Layout, Quorum, Side},
-    planted, side_by_side,
-    zookeeper::setup::require,
+    side_by_side,
 };
 use pair::Pair;
 
@@ -39,11 +38,8 @@ pub(crate) struct Options {
     /// Only the cases with this in their names (commas between several).
     #[arg(long)]
     only: Option<String>,
-    /// Each planted bug of a mirror must make the first case fail.
-    #[arg(long, conflicts_with = "all")]
-    planted: bool,
     /// Only upgrades a running mirror from this earlier binary.
-    #[arg(long, conflicts_with_all = ["all", "planted"])]
+    #[arg(long, conflicts_with_all = ["all"])]
     from: Option<PathBuf>,
 }
 
@@ -128,13 +124,6 @@ const CASES: &[(&str, Case)] = &[
     ("release", (Side::Milena, ONE, ONE, features::release)),
 ];
 
-/// Each bug, and words of the failure that it must cause.
-const PLANTED: &[(&str, &str)] = &[
-    ("CopyOffsetEpochs", "copied offsets have the leader epoch -1"),
-    ("CopyOnlySetConfigs", "the source's default retention"),
-    ("MirrorTheFence", "the fence stays at the source"),
-];
-
 /// True if all chosen cases pass. They run one at a time: three Kafkas need a whole machine to start.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
     let only = options.only.as_deref();
@@ -143,23 +132,13 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
             Pair::create(tools, Side::Milena, CLEANING, THREE)?.attempt(name, |pair| upgrade::rolling(pair, earlier))
         });
     }
-    if !options.planted {
-        let cases = if options.all || only.is_some() { CASES } else { &CASES[..1] };
-        return side_by_side::run_with(1, "mirroring", cases, only, |name, case| run_case(tools, name, case, ""));
-    }
-
-    let tools = Tools { milena: planted::binary(tools), ..tools.clone() };
-    side_by_side::run_with(1, "mirroring", PLANTED, only, |bug, words| {
-        let failure = run_case(&tools, bug, &CASES[0].1, bug).err().ok_or("the case passes")?.to_string();
-        require(failure.contains(words), &format!("a failure with \"{words}\", not: {failure}"))
-    })
+    let cases = if options.all || only.is_some() { CASES } else { &CASES[..1] };
+    side_by_side::run_with(1, "mirroring", cases, only, |name, case| run_case(tools, name, case))
 }
 
-fn run_case(tools: &Tools, name: &str, (side, source, target, test): &Case, bug: &str) -> Outcome {
+fn run_case(tools: &Tools, name: &str, (side, source, target, test): &Case) -> Outcome {
     if name == FULL_DISK {
         needs_loop_mounts()?;
     }
-    let mut pair = Pair::create(tools, *side, *source, *target)?;
-    bug.clone_into(&mut pair.target.bug);
-    pair.attempt(name, test)
+    Pair::create(tools, *side, *source, *target)?.attempt(name, test)
 }

@@ -17,8 +17,7 @@ use crate::{
         Release::{V2_8_2, V3_3_2, V3_7_2, V3_9_1, V4_0_1, V4_3_1, V4_4_0},
         Tools,
     },
-    planted, side_by_side,
-    zookeeper::setup::require,
+    side_by_side,
 };
 use site::{
     Layout,
@@ -35,11 +34,8 @@ pub(crate) struct Options {
     /// Only the cases with this in their names.
     #[arg(long)]
     only: Option<String>,
-    /// Each planted bug of a move must make a case fail.
-    #[arg(long, conflicts_with = "all")]
-    planted: bool,
     /// Prints how long the adoption of 3,000 partitions takes, with 0.1 GB and with so many GB on all disks together.
-    #[arg(long, value_name = "GB", conflicts_with_all = ["all", "only", "planted"])]
+    #[arg(long, value_name = "GB", conflicts_with_all = ["all", "only"])]
     figure: Option<f64>,
 }
 
@@ -94,42 +90,20 @@ const CASES: &[(&str, Case)] = &[
 ];
 const WITH_ZOOKEEPER: Layout = Layout { release: V3_9_1, quorum: ZooKeeper, roles: BROKERS, settings: "" };
 
-/// Each bug, the case that must notice it, and words of its failure.
-const PLANTED: &[(&str, (&str, &str))] = &[
-    ("AdoptOldestLog", ("stale-in-every-order", "The metadata is older than these logs")),
-    ("RestartProducerIds", ("round-trip-3.3", "producer ids above")),
-    ("RaiseAdoptedFeatures", ("round-trip-3.3", "\"feature ")),
-    ("WriteNewestValues", ("round-trip-3.3", "switch 2 from Milena to Kafka")),
-];
-
 /// True if all chosen cases pass. They run one at a time: three Kafkas need a whole machine to start.
 pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
     let (only, stale) = (options.only.as_deref(), Mutex::new(None));
     if let Some(gigabytes) = options.figure {
         return figure::measure(&mut Site::create(tools, USUAL)?, gigabytes).map(|()| true);
     }
-    if !options.planted {
-        let cases = if options.all || only.is_some() { CASES } else { &CASES[..1] };
-        let run = |name: &str, case: &Case| run_case(tools, &stale, name, case, "");
-        return Ok(side_by_side::run_with(1, "moving", cases, only, run));
-    }
-
-    let tools = Tools { milena: planted::binary(tools), ..tools.clone() };
-    Ok(side_by_side::run_with(1, "moving", PLANTED, only, |bug, (name, words)| {
-        let (_, case) = CASES.iter().find(|(other, _)| other == name).ok_or("no such case")?;
-        let failure = run_case(&tools, &stale, bug, case, bug).err().ok_or("the case passes")?.to_string();
-        require(failure.contains(words), &format!("a failure with \"{words}\", not: {failure}"))
-    }))
+    let cases = if options.all || only.is_some() { CASES } else { &CASES[..1] };
+    Ok(side_by_side::run_with(1, "moving", cases, only, |name, case| run_case(tools, &stale, name, case)))
 }
 
 /// `stale` keeps the site of [`Start::Stale`] for the next case.
-fn run_case(tools: &Tools, stale: &Mutex<Option<Site>>, name: &str, (start, case): &Case, bug: &str) -> Outcome {
-    let attempt = |site: &mut Site| {
-        bug.clone_into(&mut site.bug);
-        site.attempt(name, case)
-    };
+fn run_case(tools: &Tools, stale: &Mutex<Option<Site>>, name: &str, (start, case): &Case) -> Outcome {
     if let Start::New(layout) = start {
-        return attempt(&mut Site::create(tools, *layout)?);
+        return Site::create(tools, *layout)?.attempt(name, case);
     }
 
     let mut stale = stale.lock().map_err(|_| "a case has panicked")?;
@@ -140,5 +114,5 @@ fn run_case(tools: &Tools, stale: &Mutex<Option<Site>>, name: &str, (start, case
     }
     let site = stale.as_mut().ok_or("no site")?;
     site.restore()?;
-    attempt(site)
+    site.attempt(name, case)
 }

@@ -18,7 +18,6 @@ use crate::{
     cluster::{CLUSTER_ID, Node, Program, Release, SOURCES, Tools, free_port, write_log4j_file},
     context::kafka_text,
     logged_errors::LoggedErrors,
-    planted,
     raw::Connection,
     zookeeper::setup::{ZooKeeper, require, until},
 };
@@ -88,8 +87,6 @@ pub(crate) enum Side {
 pub(crate) struct Site {
     pub(crate) tools: Tools,
     pub(super) layout: Layout,
-    /// The planted bug of each Milena, or nothing.
-    pub(crate) bug: String,
     /// The id of a cluster that Milena founds.
     pub(crate) cluster_id: &'static str,
     members: Vec<Member>,
@@ -116,14 +113,7 @@ impl Site {
         let port = free_port()?;
         let zookeeper = (layout.quorum == Quorum::ZooKeeper).then(|| ZooKeeper::start(tools, port)).transpose()?;
 
-        let site = Self {
-            tools: tools.clone(),
-            layout,
-            bug: String::new(),
-            cluster_id: CLUSTER_ID,
-            members,
-            _zookeeper: zookeeper,
-        };
+        let site = Self { tools: tools.clone(), layout, cluster_id: CLUSTER_ID, members, _zookeeper: zookeeper };
         for id in site.all() {
             let file = site.file(id, port)?.replace("(dir)", &site.node(id).path().to_string_lossy());
             fs::write(site.node(id).properties(), file)?;
@@ -260,7 +250,7 @@ impl Site {
         let member = &mut self.members[id - 1];
         require(member.running.is_none(), "one process at a time on a node")?;
         (member.running, member.log_start) = (Some(side), member.node.log().len());
-        member.node.launch(command.env(planted::VARIABLE, &self.bug))
+        member.node.launch(&mut command)
     }
 
     /// Starts brokers, and waits until the cluster is [whole](Self::until_whole).

@@ -21,10 +21,7 @@ use milena_metadata::{
     record::{ClusterRecord, encode_all},
 };
 use milena_protocol::kafka_uuid;
-use milena_storage::{
-    env::Env,
-    planted::{self, Bug},
-};
+use milena_storage::env::Env;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::{
@@ -226,7 +223,7 @@ impl Writer {
             {
                 self.waiting.push_back(request);
             }
-            if !planted::is(Bug::AnswerWithoutQuorum) && !self.node.is_heard().await {
+            if !self.node.is_heard().await {
                 // What this node knows may be outdated: nothing is answered and nobody is fenced.
                 sleep(CUT_OFF_PAUSE).await;
                 continue;
@@ -417,7 +414,7 @@ impl Writer {
             return;
         }
         let offset = self.published.image().offset;
-        let leads = planted::is(Bug::AnswerWithoutQuorum) || self.node.confirms_leadership().await;
+        let leads = self.node.confirms_leadership().await;
         answers.send(&if leads { Ok(offset) } else { Err(SubmitError::NotController { leader: None }) });
     }
 

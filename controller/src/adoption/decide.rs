@@ -8,8 +8,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use milena_storage::planted::{self, Bug};
-
 use super::note::{Digest, Direction, MetadataCopy, Note};
 
 /// What is known of another node.
@@ -146,9 +144,6 @@ impl Situation<'_> {
     }
 
     fn winner(&self) -> Option<(&Note, &MetadataCopy)> {
-        if planted::is(Bug::AdoptOldestLog) && self.own.direction == Direction::Adoption {
-            return self.candidates().min_by_key(|(note, copy)| (copy.epoch, copy.end, note.node.id));
-        }
         self.candidates().max_by_key(|(note, copy)| (copy.epoch, copy.end, Reverse(note.node.id)))
     }
 

@@ -12,7 +12,6 @@ use std::{collections::BTreeMap, fmt, io, path::PathBuf, sync::Arc};
 use milena_storage::{
     disk::{Disk, OsDisk},
     env::{DiskThreads, Env},
-    planted::{self, Bug},
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -250,8 +249,7 @@ impl Starts {
         {
             let mut state = self.state.lock();
             let Some(known) = state.others.get_mut(&node.directory_id) else { return false };
-            let proof = known.acknowledged.filter(|_| planted::is(Bug::JudgeLateVote)).or(known.before);
-            if start != Some(known.newest) || !proof.as_ref().is_some_and(has_lost) {
+            if start != Some(known.newest) || !known.before.as_ref().is_some_and(has_lost) {
                 return false;
             }
             // As if the disk that it was copied from had been started once more.

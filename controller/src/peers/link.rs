@@ -8,7 +8,6 @@ use std::{
 };
 
 use milena_net::PeerStream;
-use milena_storage::planted::{self, Bug};
 use tokio::{
     sync::Mutex,
     time::{sleep, timeout},
@@ -65,9 +64,6 @@ impl Link {
         if peers.addresses_of(to.id).is_empty() {
             let reversed = timeout(peers.connector.setup.timeout, peers.reversed.take(peers, to)).await;
             return reversed.map_err(|_| LinkError::NotSent(format!("node {} is not connected to this one", to.id)));
-        }
-        if planted::is(Bug::LeadWithoutMetadata) {
-            return Self::open(peers, to).await;
         }
         or_else(Self::open(peers, to), async { peers.reversed.newest(peers, to) }).await
     }

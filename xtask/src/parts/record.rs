@@ -14,7 +14,7 @@ use super::{Input, Part};
 use crate::{
     gate::Gate,
     release::Binaries,
-    shell::{Outcome, output_of, workspace},
+    shell::{Outcome, files_in_git, output_of, workspace},
 };
 
 const RECORDS: &str = "xtask/records";
@@ -50,7 +50,7 @@ impl Record {
     pub(super) fn begin(part: &Part, seed: u64, binaries: &Binaries) -> Outcome<Self> {
         let has_other_binary = match part.input {
             Input::Source => false,
-            Input::TestBuild => std::env::var_os("MILENA_BIN").is_some(),
+            Input::TestBuild | Input::Optimised => std::env::var_os("MILENA_BIN").is_some(),
             Input::Release => !binaries.are_usual(),
         };
         let commit = git(&["rev-parse", "--short=8", "HEAD"])?;
@@ -113,16 +113,14 @@ fn path(part: &Part) -> PathBuf {
 
 /// The files of the workspace in their order, also those that are not committed yet.
 pub(super) fn files() -> Outcome<BTreeSet<String>> {
-    let files = git(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
-    Ok(files.split('\0').filter(|file| counts(file)).map(str::to_owned).collect())
+    Ok(files_in_git()?.into_iter().filter(|file| counts(file)).collect())
 }
 
 fn fingerprint(part: &Part) -> Outcome<String> {
     let mut hash = Xxh3::new();
     part.steps.iter().for_each(|step| hash.update(step.title().as_bytes()));
     for file in files()?.iter().filter(|file| part.covered().any(|path| file.starts_with(path))) {
-        // Git still lists a file that was removed.
-        let Ok(bytes) = fs::read(workspace().join(file)) else { continue };
+        let bytes = fs::read(workspace().join(file))?;
         hash.update(format!("\0{file}\0{}\0", bytes.len()).as_bytes());
         hash.update(&bytes);
     }

@@ -1,13 +1,13 @@
 //! All parts of the tests. `docs/testing.md` describes them, and the workflows are a matrix over this table.
 
 use super::{
-    Input::{Release, Source, TestBuild},
+    Input::{Optimised, Release, Source, TestBuild},
     Part,
     Step::{Call, Run},
     When, steps,
 };
 use crate::{
-    test,
+    planted, test,
     tools::Tool::{
         Actionlint, Applications, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3,
         KafkaTests, Kcat, Kerberos, Kubernetes, Librdkafka, Mdbook, Oidc, OldKafkas, Prometheus, Release as Compilers,
@@ -35,7 +35,7 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 10,
         steps: &[
             Run(&["compat run"]),
-            Run(&["compat run --three-nodes", "compat differential --seed 1798748120 --requests 6000"]),
+            Run(&["compat run --three-nodes", "compat differential --seed SEED --requests 6000"]),
         ],
     },
     Part {
@@ -45,7 +45,7 @@ pub(crate) const PARTS: &[Part] = &[
             Librdkafka, Kcat, Curl, Faults, Kafka, Kafka3, Clients, Telegraf, Chromium, Oidc, Prometheus, Kerberos,
             Root, Shm, Time,
         ],
-        input: TestBuild,
+        input: Optimised,
         covers: "protocol/src/definitions broker/node/server broker/src broker/clients/console broker/clients/doctor broker/base/metrics broker/base/http broker/clients/client broker/clients/tools broker/clients/rebalance \
                  broker/base/sasl broker/logic/registry broker/tests/operations broker/tests/tls compat-tests/src/guides compat-tests/src/bench compat-tests/c/ \
                  compat-tests/javascript/identity_provider",
@@ -56,7 +56,7 @@ pub(crate) const PARTS: &[Part] = &[
         name: "faults",
         when: When::Changed,
         tools: &[Librdkafka, Faults, Kafka],
-        input: TestBuild,
+        input: Optimised,
         covers: "broker/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator broker/logic/share controller \
                  compat-tests/src/testbed compat-tests/src/cluster_faults compat-tests/src/faults compat-tests/src/crash \
                  compat-tests/src/soak compat-tests/src/copiers compat-tests/src/distant compat-tests/src/full_cluster \
@@ -77,7 +77,6 @@ pub(crate) const PARTS: &[Part] = &[
                 "compat copiers --reassignments 12",
                 "compat share-failover --rounds 3",
                 "compat streams-failover",
-                "simulate-nodes --one --seed 1798748125",
             ]),
             // Not beside the clusters: their copies of the mounts would keep a disk that has lost its power.
             Run(&[
@@ -89,6 +88,16 @@ pub(crate) const PARTS: &[Part] = &[
         ],
     },
     Part {
+        name: "planted",
+        when: When::Changed,
+        tools: planted::TOOLS,
+        input: Source,
+        covers: "broker/storage broker/logic/partition-core broker/logic/mirror broker/node/replica broker/node/server broker/testing controller \
+                 compat-tests/src/faults compat-tests/src/crash compat-tests/src/moving compat-tests/src/mirroring xtask/planted xtask/src/planted",
+        minutes: 40,
+        steps: &[Call("planted bugs", |gate, _| planted::find(gate, ""))],
+    },
+    Part {
         name: "moving",
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Kafka3, OldKafkas],
@@ -96,13 +105,13 @@ pub(crate) const PARTS: &[Part] = &[
         covers: "broker/logic/adoption broker/base/zookeeper broker/storage broker/logic/coordinator broker/node/server broker/src/cli controller \
                  compat-tests/src/moving compat-tests/src/zookeeper compat-tests/java",
         minutes: 25,
-        steps: &[Run(&["compat moving --all", "compat moving --planted", "compat zookeeper"])],
+        steps: &[Run(&["compat moving --all", "compat zookeeper"])],
     },
     Part {
         name: "upgrades",
         when: When::Changed,
         tools: &[Librdkafka, Kafka],
-        input: TestBuild,
+        input: Optimised,
         covers: "protocol broker/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator controller \
                  broker/logic/mirror xtask/src/alone compat-tests/src/mirroring/upgrade compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
         minutes: 35,
@@ -112,15 +121,11 @@ pub(crate) const PARTS: &[Part] = &[
         name: "mirroring",
         when: When::Changed,
         tools: &[Librdkafka, Curl, Faults, Kafka, Kafka3, OldKafkas, FranzGo],
-        input: TestBuild,
+        input: Optimised,
         covers: "broker/logic/mirror broker/node/server/src/mirror broker/node/replica broker/storage broker/clients/tools broker/clients/client controller/metadata \
                  compat-tests/src/mirroring compat-tests/go compat-tests/java",
         minutes: 30,
-        steps: &[Run(&[
-            "compat mirroring --all",
-            "compat mirroring --planted",
-            "simulate-nodes --one --mirror --seed 1798748132",
-        ])],
+        steps: &[Run(&["compat mirroring --all", "simulate-nodes --mirror --seeds 2 --seed SEED"])],
     },
     Part {
         name: "tiering",
@@ -190,7 +195,7 @@ pub(crate) const PARTS: &[Part] = &[
         name: "search",
         when: When::Nightly,
         tools: &[Librdkafka, Faults, Kafka, Seaweedfs],
-        input: TestBuild,
+        input: Optimised,
         covers: PRODUCT,
         minutes: 55,
         steps: &[

@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::describe_acls_response::DescribeAclsResource;
 use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
-use milena_storage::planted::{self, Bug};
 
 use crate::acl_rules::COPIED_TYPES;
 use crate::settings::Settings;
@@ -100,7 +99,7 @@ pub fn decide(source: &[Acl], settings: &Settings, here: &Here<'_>) -> Result<Wa
         if !is_needed && !is_selected(acl, settings) {
             continue;
         }
-        if is_like_the_fence(acl) && !planted::is(Bug::MirrorTheFence) {
+        if is_like_the_fence(acl) {
             wanted.add_if_older_than_the_copy(acl, here);
         } else if acl.resource_type == ResourceType::Topic {
             wanted.add_of_topics(acl, is_chosen(acl), here)?;

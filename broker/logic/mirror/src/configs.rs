@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use milena_metadata::topic_config::{ConfigSource, definition, predecessor};
-use milena_storage::planted::{self, Bug};
 
 use crate::settings::Settings;
 
@@ -81,7 +80,7 @@ pub fn copied(
             }
             continue;
         };
-        if config.is_set || (EFFECTIVE.contains(&key) && !planted::is(Bug::CopyOnlySetConfigs)) {
+        if config.is_set || EFFECTIVE.contains(&key) {
             let invalid = || format!("the source's {key}={:.100} is invalid here; {CURE}", config.value);
             configs.insert(key.to_owned(), valid(key, config.value).ok_or_else(invalid)?);
         }

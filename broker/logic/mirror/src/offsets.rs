@@ -12,7 +12,6 @@ use std::sync::Arc;
 use milena_metadata::mirror::{MirrorState, MirroredPartition, MirroredTopic};
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
-use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use crate::api;
@@ -162,7 +161,7 @@ impl Watch {
     /// A partition that `ends` lacks is no longer mirrored.
     pub fn plan(&mut self, offsets: Offsets, ends: &BTreeMap<Partition, End>) -> Vec<Step> {
         let mut steps = Vec::with_capacity(offsets.len());
-        for (partition, SourceOffset { offset, leader_epoch, metadata }) in offsets {
+        for (partition, SourceOffset { offset, metadata, .. }) in offsets {
             let Some(end) = ends.get(&partition) else { continue };
             let has_moved = self.seen.get(&partition).map_or(self.is_known, |it| it.is_due || it.offset != offset);
             let is_due = has_moved || !end.is_stopped;
@@ -172,7 +171,7 @@ impl Watch {
                 partition,
                 offset: end.offset.map(|end| end.min(offset)),
                 // A Java consumer reads nothing while its epoch is above that of the leader.
-                leader_epoch: if planted::is(Bug::CopyOffsetEpochs) { leader_epoch } else { NO_LEADER_EPOCH },
+                leader_epoch: NO_LEADER_EPOCH,
                 metadata,
                 overrides: is_due,
                 source_offset: offset,

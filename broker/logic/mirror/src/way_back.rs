@@ -5,7 +5,6 @@
 
 use milena_metadata::mirror::MirroredPartition;
 use milena_protocol::kafka_uuid;
-use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use crate::api::{Mirror, Partition, State, Topic};
@@ -58,10 +57,8 @@ pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Resul
         let (shared_end, copied_end) = match parting {
             _ if stop == Some(end) && parting.is_none_or(|it| it.shared_end == end) => (end, end),
             Some(parting) if parting.copied_end <= end && parting.shared_end < end => {
-                if own.is_empty() || !planted::is(Bug::NameFirstPartition) {
-                    let offsets = format!("the offsets {} to {} of partition {index}", parting.shared_end, end - 1);
-                    if parting.shared_end > 0 || stop == Some(0) { &mut own } else { &mut unclear }.push(offsets);
-                }
+                let offsets = format!("the offsets {} to {} of partition {index}", parting.shared_end, end - 1);
+                if parting.shared_end > 0 || stop == Some(0) { &mut own } else { &mut unclear }.push(offsets);
                 (parting.shared_end, parting.copied_end)
             }
             // This log has lost records or was never copied, or the source has not stored where the logs part.

@@ -19,8 +19,6 @@ use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{LogPosition, Replicated};
 
-use crate::planted::{Bug, Planted};
-
 /// What a follower asks its leader for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
@@ -112,18 +110,16 @@ pub(crate) struct Follower {
     has_common_record: bool,
     /// The replica is being added and its log is older than this leader epoch, or the log is in doubt.
     pub(crate) may_have_earlier_log: bool,
-    planted: Planted,
 }
 
 impl Follower {
-    pub(crate) fn new(leader: i32, planted: Planted) -> Follower {
+    pub(crate) fn new(leader: i32) -> Follower {
         Follower {
             leader,
             leader_high_watermark: -1,
             leader_log_start_offset: -1,
             has_common_record: false,
             may_have_earlier_log: false,
-            planted,
         }
     }
 
@@ -137,7 +133,7 @@ impl Follower {
     ) -> FollowerAction {
         let log_end_offset = log.log_end_offset;
         let is_empty = log.log_start_offset == log_end_offset;
-        self.may_have_earlier_log &= !is_empty && !self.planted.is(Bug::ContinueEarlierLog);
+        self.may_have_earlier_log &= !is_empty;
 
         match *answer {
             // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
@@ -147,10 +143,7 @@ impl Follower {
                 FollowerAction::None
             }
             FetchAnswer::Records { log_start_offset, .. }
-                if log_start_offset >= log_end_offset
-                    && !is_empty
-                    && !self.has_common_record
-                    && !self.planted.is(Bug::DivergeBelowLogStart) =>
+                if log_start_offset >= log_end_offset && !is_empty && !self.has_common_record =>
             {
                 FollowerAction::StartAt(log_start_offset)
             }
@@ -210,7 +203,7 @@ mod tests {
         LogPosition { log_start_offset: 0, log_end_offset: 30, last_epoch: 4, flushed: 0, cleaned: 0 };
 
     fn answered(answer: FetchAnswer, own: Option<EpochEndOffset>) -> FollowerAction {
-        Follower::new(1, Planted::none()).on_answer(5, &LOG, &answer, |_| own)
+        Follower::new(1).on_answer(5, &LOG, &answer, |_| own)
     }
 
     fn batches(first_offset: Offset) -> FetchedBatches {
@@ -271,7 +264,7 @@ mod tests {
     #[test]
     fn an_empty_log_begins_with_the_batch_in_which_the_leaders_log_starts() {
         let (answer, empty) = (records(Some(batches(28)), 30), LogPosition { log_start_offset: 30, ..LOG });
-        let action = Follower::new(1, Planted::none()).on_answer(5, &empty, &answer, |_| None);
+        let action = Follower::new(1).on_answer(5, &empty, &answer, |_| None);
         assert_eq!(action, FollowerAction::StartAtAndAppend(28));
         assert_eq!(
             answered(records(Some(batches(28)), 0), None),
@@ -286,7 +279,7 @@ mod tests {
     fn keeps_no_record_below_the_leaders_log_start_that_may_be_another() {
         assert_eq!(answered(records(None, 30), None), FollowerAction::StartAt(30));
         assert_eq!(answered(records(None, 29), None), FollowerAction::None);
-        let mut follower = Follower::new(1, Planted::none());
+        let mut follower = Follower::new(1);
         for log_start_offset in [29, 30] {
             let action = follower.on_answer(5, &LOG, &records(None, log_start_offset), |_| None);
             assert_eq!(action, FollowerAction::None, "the logs had a record in common, deleted by now");
@@ -295,14 +288,14 @@ mod tests {
 
     #[test]
     fn an_empty_log_at_the_leaders_start_has_no_record_in_common_with_it() {
-        let (mut follower, empty) = (Follower::new(1, Planted::none()), LogPosition { log_start_offset: 30, ..LOG });
+        let (mut follower, empty) = (Follower::new(1), LogPosition { log_start_offset: 30, ..LOG });
         assert_eq!(follower.on_answer(5, &empty, &records(None, 30), |_| None), FollowerAction::None);
         assert!(!follower.has_common_record);
     }
 
     #[test]
     fn a_log_of_an_earlier_assignment_is_not_continued_across_a_gap() {
-        let mut follower = Follower { may_have_earlier_log: true, ..Follower::new(1, Planted::none()) };
+        let mut follower = Follower { may_have_earlier_log: true, ..Follower::new(1) };
         let mut answer = |log: &LogPosition, first_offset, has_gap| {
             let batches = FetchedBatches { has_gap, ..batches(first_offset) };
             follower.on_answer(5, log, &records(Some(batches), 2), |_| None)

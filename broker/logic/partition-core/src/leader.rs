@@ -15,7 +15,6 @@ use crate::alter_partition::InSyncReplica;
 use crate::context::{Context, Settings};
 use crate::follower::FollowerFetch;
 use crate::in_sync::InSync;
-use crate::planted::{Bug, Planted};
 use crate::remote_replica::{FollowerLog, RemoteReplica};
 use crate::sequence_gaps::SequenceGaps;
 
@@ -29,7 +28,6 @@ pub(crate) struct Leader {
     pub(crate) in_sync: InSync,
     pub(crate) sequence_gaps: SequenceGaps,
     followers: BTreeMap<i32, RemoteReplica>,
-    planted: Planted,
 }
 
 impl Leader {
@@ -38,7 +36,6 @@ impl Leader {
         local: i32,
         log_end_offset: Offset,
         context: &Context<'_>,
-        planted: Planted,
     ) -> Leader {
         let mut leader = Leader {
             since: registration.leader_epoch,
@@ -46,7 +43,6 @@ impl Leader {
             in_sync: InSync::new(&registration.isr),
             sequence_gaps: SequenceGaps::default(),
             followers: BTreeMap::new(),
-            planted,
         };
         leader.on_metadata(registration, local, context);
         leader
@@ -70,7 +66,7 @@ impl Leader {
     pub(crate) fn accepts(&self, fetch: &FollowerFetch, context: &Context<'_>) -> bool {
         let Some(follower) = self.followers.get(&fetch.replica_id) else { return false };
         let registered = context.brokers.get(fetch.replica_id).map_or(-1, |broker| broker.epoch);
-        fetch.broker_epoch >= follower.broker_epoch.max(registered) || self.planted.is(Bug::IgnoreBrokerEpoch)
+        fetch.broker_epoch >= follower.broker_epoch.max(registered)
     }
 
     pub(crate) fn on_fetch(&mut self, fetch: &FollowerFetch, log_end_offset: Offset, context: &Context<'_>) {
@@ -106,11 +102,8 @@ impl Leader {
     }
 
     /// Whether the follower may be in sync: its broker is active, and it has fetched in its present incarnation (KIP-841, 903).
-    fn is_eligible(&self, id: i32, follower: &RemoteReplica, context: &Context<'_>) -> bool {
-        context.brokers.get(id).is_some_and(|broker| {
-            let is_present = follower.broker_epoch == broker.epoch || self.planted.is(Bug::IgnoreBrokerEpoch);
-            broker.is_active() && is_present
-        })
+    fn is_eligible(id: i32, follower: &RemoteReplica, context: &Context<'_>) -> bool {
+        context.brokers.get(id).is_some_and(|broker| broker.is_active() && follower.broker_epoch == broker.epoch)
     }
 
     pub(crate) fn has_enough_in_sync(&self, settings: &Settings) -> bool {
@@ -138,13 +131,9 @@ impl Leader {
     ) -> Offset {
         let mut committed = own_end_offset;
         for (&id, follower) in self.followers.iter().filter(|(_, follower)| follower.log_end_offset < own_end_offset) {
-            let is_in_sync = if self.planted.is(Bug::CountCommittedInSyncOnly) {
-                self.in_sync.committed().contains(&id)
-            } else {
-                self.in_sync.may_contain(id)
-                    || (follower.is_caught_up(log_end_offset, context.now, settings.replica_lag_time_max_ms)
-                        && self.is_eligible(id, follower, context))
-            };
+            let is_in_sync = self.in_sync.may_contain(id)
+                || (follower.is_caught_up(log_end_offset, context.now, settings.replica_lag_time_max_ms)
+                    && Self::is_eligible(id, follower, context));
             if is_in_sync {
                 committed = committed.min(follower.log_end_offset);
             }
@@ -158,7 +147,7 @@ impl Leader {
         !self.in_sync.is_changing()
             && !self.in_sync.committed().contains(&id)
             && follower.log_end_offset >= high_watermark.max(self.epoch_start_offset)
-            && self.is_eligible(id, follower, context)
+            && Self::is_eligible(id, follower, context)
     }
 
     /// All followers that may join and keep pace.
@@ -189,7 +178,6 @@ impl Leader {
     /// A member of a wanted in-sync set, with the broker epoch that its last fetch named.
     pub(crate) fn member(&self, broker_id: i32, context: &Context<'_>) -> InSyncReplica {
         let broker_epoch = match self.followers.get(&broker_id) {
-            _ if self.planted.is(Bug::IgnoreBrokerEpoch) => -1,
             // In the set since the metadata said so, and silent in this epoch: the metadata knows its epoch, too.
             Some(follower) if follower.broker_epoch == -1 => {
                 context.brokers.get(broker_id).map_or(-1, |broker| broker.epoch)

@@ -13,7 +13,6 @@ use crate::context::{Context, Settings};
 use crate::fetch_row::{FetchPosition, FetchRow};
 use crate::follower::{FetchAnswer, Follower, FollowerAction, FollowerFetch};
 use crate::leader::{ClientMetadata, Leader};
-use crate::planted::{Bug, Planted};
 use crate::published::{AckWait, Published, Refusal, Standing};
 use crate::reading::{ReadPosition, read_position};
 use crate::remote_replica::FollowerLog;
@@ -60,7 +59,6 @@ pub struct PartitionCore {
     has_resigned: bool,
     /// The log may be an older copy, and has not been in sync or empty since.
     is_doubted: bool,
-    planted: Planted,
 }
 
 impl PartitionCore {
@@ -70,7 +68,7 @@ impl PartitionCore {
         PartitionCore {
             local,
             settings,
-            role: Role::Followed(Follower::new(-1, Planted::none())),
+            role: Role::Followed(Follower::new(-1)),
             leader_epoch: -1,
             partition_epoch: -1,
             log,
@@ -78,16 +76,7 @@ impl PartitionCore {
             cleaned_everywhere: 0,
             has_resigned: false,
             is_doubted: false,
-            planted: Planted::none(),
         }
-    }
-
-    /// The same partition with a bug; for the simulator.
-    #[cfg(feature = "planted-bugs")]
-    #[must_use]
-    pub fn with_planted(mut self, planted: Planted) -> PartitionCore {
-        self.planted = planted;
-        self
     }
 
     /// The copy for readers and waiting requests.
@@ -175,7 +164,7 @@ impl PartitionCore {
                 self.let_join(context, &mut effects);
             } else {
                 let log_end_offset = self.log.log_end_offset;
-                let mut leader = Leader::new(registration, self.local, log_end_offset, context, self.planted);
+                let mut leader = Leader::new(registration, self.local, log_end_offset, context);
                 if let Role::Led(before) = &mut self.role
                     && is_next_epoch
                 {
@@ -197,7 +186,7 @@ impl PartitionCore {
         match &mut self.role {
             Role::Followed(follower) if !is_new_epoch => follower.may_have_earlier_log &= is_copying,
             role => {
-                let mut follower = Follower::new(registration.leader, self.planted);
+                let mut follower = Follower::new(registration.leader);
                 // The removal of a replica begins a leader epoch, so this covers a removal that the broker has missed.
                 follower.may_have_earlier_log = is_copying;
                 *role = Role::Followed(follower);
@@ -285,13 +274,7 @@ impl PartitionCore {
 
         match &self.role {
             Role::Led(leader) if leader.has_enough_in_sync(&self.settings) => {
-                let own_end_offset = match self.settings.counts_flushed() {
-                    true if self.planted.is(Bug::LeadWithUnflushedEnd) => {
-                        self.log.flushed.max(leader.epoch_start_offset)
-                    }
-                    true => self.log.flushed,
-                    false => log_end_offset,
-                };
+                let own_end_offset = if self.settings.counts_flushed() { self.log.flushed } else { log_end_offset };
                 let committed = leader.committed_end_offset(own_end_offset, log_end_offset, &self.settings, context);
                 self.set_high_watermark(self.high_watermark.max(committed), effects);
             }

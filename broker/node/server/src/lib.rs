@@ -41,7 +41,6 @@ use milena_controller::Controller;
 use milena_replica::env;
 use milena_storage::disk::{Disk, OsDisk};
 use milena_storage::env::Env;
-use milena_storage::planted;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -71,7 +70,7 @@ impl Broker {
     /// Must run within a multi-threaded tokio runtime. On an error nothing of the data has been changed beyond what a
     /// next start would do anyway.
     pub async fn start(config: ServerConfig) -> Result<Self, StartError> {
-        Self::start_on(config, planted::disk(Arc::new(OsDisk))).await
+        Self::start_on(config, Arc::new(OsDisk)).await
     }
 
     /// The same on another disk: one that fails when a test wants it to.

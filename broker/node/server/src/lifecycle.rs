@@ -16,7 +16,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
 use milena_controller::Submitted;
 use milena_replica::node::{ReplicaNode, code_of};
-use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
@@ -181,15 +180,12 @@ pub(crate) async fn leave(node: &ReplicaNode) {
 }
 
 async fn heartbeat(node: &ReplicaNode, wish: Wish, patience: Duration) -> Result<Answer, ResponseError> {
-    let mut request = BrokerHeartbeatRequest::default()
+    let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
         .with_current_metadata_offset(node.image().offset)
         .with_want_fence(wish == Wish::Fenced)
         .with_want_shut_down(wish == Wish::Leave);
-    if planted::is(Bug::LeadWithoutMetadata) {
-        (request.current_metadata_offset, request.want_fence) = (i64::MAX, false);
-    }
     let sent = node.replicas.host().mandate.now();
     // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
     let asked = node.controller.ask((1, request), Instant::now() + patience).await;
@@ -199,7 +195,7 @@ async fn heartbeat(node: &ReplicaNode, wish: Wish, patience: Duration) -> Result
     }
 
     // A broker that leaves gives up each partition when it can name the next leader.
-    if wish != Wish::Leave && !planted::is(Bug::LeadWithoutMetadata) {
+    if wish != Wish::Leave {
         node.replicas.on_heartbeat_answer(response.is_fenced.then_some(offset));
     }
     let lease_end = (wish == Wish::Serve && !response.is_fenced).then(|| sent + node.certain_session());

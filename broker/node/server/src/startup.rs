@@ -43,7 +43,6 @@ use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::log_dir::MetaProperties;
-use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -219,7 +218,7 @@ impl Opened {
 
         let mut changes = controller.changes();
         // The controller may be elsewhere: logs are opened with the metadata as it was at the registration, or newer.
-        while changes.start().offset < broker_epoch && !planted::is(Bug::ActBeforeRegistration) {
+        while changes.start().offset < broker_epoch {
             let change = unless_refused(&controller, changes.next()).await?;
             change.ok_or_else(|| StartError::Registration("the controller has stopped".to_owned()))?;
         }

@@ -23,7 +23,6 @@ use milena_replica::brokers::Brokers;
 use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::Partition;
 use milena_share::PartitionId;
-use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -81,7 +80,7 @@ impl Successors {
         // A broker that leaves has asked for successors itself.
         let is_leaving = host.is_leaving.load(Ordering::SeqCst);
         let has_lease = host.mandate.has_lease() && !is_leaving;
-        if has_lease || !self.controller.has_company() || planted::is(Bug::AnswerAsFormerLeader) {
+        if has_lease || !self.controller.has_company() {
             return BTreeSet::new();
         }
         if self.config.settings().unconfirmed_leader_reads_enable {

@@ -16,7 +16,6 @@ use crate::append_origin::AppendOrigin;
 use crate::checkpoint::PARTITION_METADATA;
 use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, UnexpectedAppendOffset};
 use crate::log_config::{LogConfig, MirrorPhase};
-use crate::planted::{self, Bug};
 use crate::producer_state::{Checked, EndTxn};
 use crate::replay::{self, end_txn_of};
 use crate::segment::WIDE_GAP;
@@ -250,9 +249,7 @@ impl Log {
 
         let max_timestamp = headers.iter().map(|header| header.max_timestamp).max().unwrap_or(NO_TIMESTAMP);
         let mut segment_rolled = self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
-        if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err()
-            && !planted::is(Bug::OverflowSegment)
-        {
+        if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err() {
             self.jump_to(first.base_offset, now)?;
             segment_rolled = true;
         }

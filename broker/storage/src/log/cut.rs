@@ -17,7 +17,6 @@ use crate::disk::{Disk, Open};
 use crate::error::{DiskError, OffsetOutOfRange, StorageError};
 use crate::log_config::LogConfig;
 use crate::partition_dir::unique_dir_name;
-use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
 use crate::removal::{self, Reason};
 use crate::replay;
@@ -323,7 +322,7 @@ impl Log {
         self.reader.publish(|view| view.keys_end = view.keys_end.min(end));
         self.log_start_offset = self.log_start_offset.min(end);
         self.lost_from = self.lost_from.filter(|_| self.log_start_offset < end);
-        self.high_watermark = if planted::is(Bug::ForgetHighWatermark) { 0 } else { self.high_watermark.min(end) };
+        self.high_watermark = self.high_watermark.min(end);
 
         while let Some(&offset) = self.snapshots.last().filter(|offset| **offset > end) {
             self.remove_snapshot(offset)?;

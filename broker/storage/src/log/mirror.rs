@@ -7,7 +7,6 @@ use milena_protocol::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Tim
 
 use super::{AppendInfo, Log, Replicated};
 use crate::error::{AppendError, ReadError, UnexpectedAppendOffset};
-use crate::planted::{self, Bug};
 use crate::validate::ValidationError;
 
 /// The highest offset that a source may name. Sums of offsets below it do not overflow.
@@ -28,7 +27,7 @@ impl<'a> Replicated<'a> {
                 return Err(ValidationError::OffsetRange { base_offset, last_offset });
             }
             let batch = &mut records[position..];
-            if BatchHeader::parse(batch).is_ok() && !planted::is(Bug::KeepSourceEpochs) {
+            if BatchHeader::parse(batch).is_ok() {
                 record_batch::set_leader_epoch(batch, leader_epoch);
                 header.leader_epoch = leader_epoch;
             }

@@ -18,7 +18,6 @@ use super::future_log::{FutureLog, Movable, MoveError, UNFINISHED_MOVE, remove};
 use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
 use crate::error::DiskError;
 use crate::partition_dir::unique_dir_name;
-use crate::planted::{self, Bug};
 use crate::removal::Reason;
 use crate::segment::Place;
 use crate::sync::UnsyncedFiles;
@@ -70,9 +69,7 @@ impl Log {
             return Ok(Moved::Behind);
         }
 
-        if !planted::is(Bug::LoseEndOfMove) {
-            future.catch_up(&log, now, &mut |_| true)?;
-        }
+        future.catch_up(&log, now, &mut |_| true)?;
         self.copy_leader_epochs(&future.place).map_err(MoveError::Target)?;
         future.complete()?;
 

@@ -1,7 +1,6 @@
 //! Simulates whole nodes and their clients, one seed in each process.
 //!
-//! [`run`] is the command `simulate-nodes`. With the feature `planted-bugs`, its nodes can have a bug.
-
+//! [`run`] is the command `simulate-nodes`.
 #![expect(clippy::print_stdout, reason = "it is a command")]
 
 mod administrator;
@@ -23,8 +22,6 @@ mod offsets;
 mod operator;
 mod past;
 mod plain;
-#[cfg(feature = "planted-bugs")]
-mod planted;
 mod process;
 mod produce;
 mod proxy;
@@ -71,24 +68,12 @@ struct Arguments {
     log: bool,
     #[command(flatten)]
     choice: Choice,
-    /// Gives the nodes each of the bugs that only a cluster shows, one after the other: one of `--seeds` seeds must fail.
-    /// With `--mirror`, these are the bugs of mirrors.
-    #[cfg(feature = "planted-bugs")]
-    #[arg(long)]
-    planted: bool,
 }
 
 /// Does what the command line asks for.
 pub fn run() -> ExitCode {
     let arguments = Arguments::parse();
-    #[cfg(feature = "planted-bugs")]
-    if arguments.planted {
-        return exit_code(planted::are_found(arguments.seeds, &arguments.choice));
-    }
-    exit_code(if arguments.one { run_one(&arguments) } else { run_all(&arguments) })
-}
-
-fn exit_code(is_good: bool) -> ExitCode {
+    let is_good = if arguments.one { run_one(&arguments) } else { run_all(&arguments) };
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

@@ -6,8 +6,8 @@ use std::panic;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use clap::Parser;
-use milena_sim_partition::{Failure, Outcome, Planted};
+use clap::{Parser, ValueEnum};
+use milena_sim_partition::{Failure, Planted};
 
 /// Simulates the replication of a partition and checks every invariant after every step.
 #[derive(Parser)]
@@ -19,9 +19,6 @@ struct Arguments {
     /// Begins with this seed.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Plants a bug, which must be found: one of the names in `broker/testing/sim-partition/src/planted.rs`, or `all`, one after the other.
-    #[arg(long)]
-    planted: Option<String>,
     /// Shows this many steps before a violation.
     #[arg(long, default_value_t = 40)]
     last: usize,
@@ -38,40 +35,23 @@ fn main() -> ExitCode {
     }));
     let arguments = Arguments::parse();
     let seeds = arguments.seed..arguments.seed.saturating_add(arguments.seeds);
-    let is_good = match arguments.planted.as_deref() {
-        None => run_all(seeds, arguments.last),
-        Some("all") => {
-            let from = |first: u64| seeds.start.saturating_add(first)..seeds.end.saturating_add(first);
-            let missed = Planted::ALL.into_iter().filter(|planted| !find(*planted, from(planted.first_seed()), 0));
-            missed.count() == 0
-        }
-        Some(name) => {
-            let Some(planted) = Planted::named(name) else {
-                println!("no such bug; there are {:?}", Planted::ALL);
-                return ExitCode::FAILURE;
-            };
-            find(planted, seeds, arguments.last)
-        }
-    };
-    if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    // Any other name is that of a bug in the product's code.
+    let planted = std::env::var("MILENA_PLANTED_BUG").ok().and_then(|name| Planted::from_str(&name, false).ok());
+    if run_all(seeds, planted, arguments.last) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn run(seed: u64, planted: Option<Planted>) -> Result<Outcome, Box<Failure>> {
-    SEED.store(seed, Ordering::Relaxed);
-    milena_sim_partition::run(seed, planted)
-}
-
-fn run_all(seeds: std::ops::Range<u64>, last: usize) -> bool {
+fn run_all(seeds: std::ops::Range<u64>, planted: Option<Planted>, last: usize) -> bool {
     let (mut steps, mut committed) = (0, 0);
     let count = seeds.end - seeds.start;
     for seed in seeds {
-        match run(seed, None) {
+        SEED.store(seed, Ordering::Relaxed);
+        match milena_sim_partition::run(seed, planted) {
             Ok(outcome) => {
                 steps += outcome.steps;
                 committed += outcome.committed;
             }
             Err(failure) => {
-                show(seed, None, &failure, last);
+                show(seed, planted, &failure, last);
                 print_how_to_repeat(seed);
                 return false;
             }
@@ -79,28 +59,6 @@ fn run_all(seeds: std::ops::Range<u64>, last: usize) -> bool {
     }
     println!("{count} seeds, {steps} steps, {committed} records committed: every invariant holds");
     true
-}
-
-/// Whether one of the seeds finds the bug: by an invariant of the simulator, or by one that the broker itself checks.
-fn find(planted: Planted, seeds: std::ops::Range<u64>, last: usize) -> bool {
-    for seed in seeds {
-        match panic::catch_unwind(|| run(seed, Some(planted))) {
-            Ok(Ok(_)) => continue,
-            Ok(Err(failure)) if last == 0 => {
-                println!("{planted:?}: found by seed {seed}, invariant {}: {}", failure.invariant, failure.violation);
-            }
-            Ok(Err(failure)) => show(seed, Some(planted), &failure, last),
-            Err(panic) => {
-                match panic.downcast_ref::<String>().filter(|text| text.starts_with("an invariant is broken")) {
-                    Some(text) => println!("{planted:?}: found by seed {seed}, {text}"),
-                    None => panic::resume_unwind(panic),
-                }
-            }
-        }
-        return true;
-    }
-    println!("{planted:?}: not found");
-    false
 }
 
 fn show(seed: u64, planted: Option<Planted>, failure: &Failure, last: usize) {

@@ -47,8 +47,6 @@ pub enum Voters {
 #[derive(Debug)]
 pub struct Nodes {
     binary: Option<PathBuf>,
-    /// The bug that nodes get at their next start, if their build has planted bugs.
-    pub planted_bug: Option<&'static str>,
     voters: Voters,
     /// The ports of the controllers, by node id.
     controllers: BTreeMap<i32, u16>,
@@ -210,7 +208,7 @@ impl Nodes {
             let initial = list(&self.controllers, |id, port| format!("{id}@127.0.0.1:{port}:directory{id:012}A"));
             self.format(id, CLUSTER_ID, &["--initial-controllers", &initial]);
         }
-        let bug = self.planted_bug.map(|bug| ("MILENA_PLANTED_BUG", bug));
+        let bug = env::vars_os().filter(|(name, _)| name == "MILENA_PLANTED_BUG");
         let process = Process::spawn(&format!("node {id}"), self.milena().arg(self.properties_file(id)).envs(bug));
         self.node(id).process = Some(process);
     }
@@ -359,7 +357,6 @@ impl Nodes {
         let dir = tempfile::tempdir().expect("a temporary directory");
         Self {
             binary: None,
-            planted_bug: None,
             voters,
             controllers: BTreeMap::new(),
             shared: BTreeMap::new(),

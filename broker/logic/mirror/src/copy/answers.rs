@@ -6,7 +6,6 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_metadata::mirror::Reached;
 use milena_protocol::{LeaderEpoch, Offset};
-use milena_storage::planted::{self, Bug};
 
 use super::batches::{self, Batch};
 use super::routing::refusal;
@@ -96,7 +95,7 @@ impl PartitionCopy {
             (Answer::Bounds { start, end, log_end }, None) if start >= 0 && end >= 0 => {
                 self.on_bounds(ask, start..end, log_end, local, now);
             }
-            (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.diverge(ask, format!(
+            (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.fail(format!(
                 "the source has lost records of its leader epoch {} that this cluster has: the logs part at offset {} or before, and the copy ends at {}",
                 fetch.last_fetched_epoch,
                 shared.min(local.end - 1),
@@ -162,7 +161,7 @@ impl PartitionCopy {
         };
         if differs {
             let last = end - 1;
-            self.diverge(ask, format!(
+            self.fail(format!(
                 "the source has other records than this cluster at the offsets {first} to {last}, and perhaps before them"
             ));
             return Ok(());
@@ -199,7 +198,7 @@ impl PartitionCopy {
         }
         if at < local.end && !local.is_empty() {
             let last = local.end - 1;
-            self.diverge(ask, format!(
+            self.fail(format!(
                 "the source has other records than this cluster at the offsets {at} to {last}: its batch goes on after them"
             ));
             return Ok(None);
@@ -299,9 +298,7 @@ impl PartitionCopy {
         let is_new = self.lag.has_been_complete || self.terms.stored.reached.is_some_and(|it| it.offset > 0);
         let unseen = self.past.current().filter(|_| is_new).map(|cleanup| cleanup.delete_retention_ms);
         let Some(retention_ms) = self.tombstones_ms(reached).or(unseen) else { return true };
-        if reached.is_some_and(|it| now.wall_ms.saturating_sub(it.at_ms) < retention_ms)
-            || planted::is(Bug::CopyAcrossLateGap)
-        {
+        if reached.is_some_and(|it| now.wall_ms.saturating_sub(it.at_ms) < retention_ms) {
             return true;
         }
         self.fail(format!(
@@ -364,19 +361,11 @@ impl PartitionCopy {
 
     /// The broker that has answered may be a former leader.
     fn fail_if_certain(&mut self, reason: String, now: Now) {
-        if self.routing.is_certain() && !planted::is(Bug::IgnoreSourceDivergence) {
+        if self.routing.is_certain() {
             self.fail(reason);
         } else {
             self.routing.doubt_leader(now.steady_ms);
             self.start_over(reason, now);
-        }
-    }
-
-    fn diverge(&mut self, ask: &Ask, reason: String) {
-        if planted::is(Bug::IgnoreSourceDivergence) {
-            (self.checked, self.last_epoch) = (Some(ask.route), None);
-        } else {
-            self.fail(reason);
         }
     }
 }

@@ -3,7 +3,6 @@
 use bytes::BytesMut;
 use milena_metadata::mirror::{Finding, MirrorState, Parting, Reached};
 use milena_protocol::{LeaderEpoch, Offset};
-use milena_storage::planted::{self, Bug};
 
 use super::{Local, Now, PartitionCopy, Phase, batches};
 use crate::api::{Progress, Topic, Transaction};
@@ -143,9 +142,8 @@ impl PartitionCopy {
     }
 
     fn parting(&self, end: Offset, local: Local, now: Now) -> Parting {
-        let aborts = self.aborts.filter(|_| !planted::is(Bug::PartAtStopOffset));
-        let (shared_end, copied_end) = aborts.unwrap_or((end, end));
-        let log_start = if planted::is(Bug::KeepOffsetsBelowStart) { 0 } else { local.start };
+        let (shared_end, copied_end) = self.aborts.unwrap_or((end, end));
+        let log_start = local.start;
         Parting {
             shared_end,
             copied_end,

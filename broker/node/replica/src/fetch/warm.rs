@@ -21,7 +21,6 @@ use milena_protocol::record_batch::{
     BATCH_HEADER_BYTES, BYTES_BEFORE_CHECKSUMMED, BatchError, BatchHeader, HEADER_BYTES_UP_TO_MAGIC, size_at_start,
 };
 use milena_storage::error::{CorruptFile, DiskError};
-use milena_storage::planted::{self, Bug};
 use milena_storage::{Cuts, RangeCheck, ReadError, disk};
 
 use crate::replica::partition::{Partition, PartitionError};
@@ -162,7 +161,7 @@ impl Reading<'_> {
             let (crc_is_valid, is_in_place) =
                 if is_message { self.check_message(position, size, end)? } else { self.check_batch(position, end)? };
             let is_sound = crc_is_valid && is_in_place;
-            if !is_sound && !planted::is(Bug::SkipCrcOfColdReads) {
+            if !is_sound {
                 let reason = if crc_is_valid {
                     "the batch has offsets that do not belong here"
                 } else {
@@ -220,9 +219,7 @@ impl Reading<'_> {
 
     fn check_end(&self, position: u64) -> Result<(), ColdReadError> {
         match self.check.ends_in_place() {
-            Ok(false) if !planted::is(Bug::SkipCrcOfColdReads) => {
-                Err(self.corrupt(position, "the batch before this one has offsets that do not belong there"))
-            }
+            Ok(false) => Err(self.corrupt(position, "the batch before this one has offsets that do not belong there")),
             Err(ReadError::Disk(error)) => Err(error.into()),
             // The next batch is reported by the fetch that reads it.
             _ => Ok(()),

@@ -16,7 +16,6 @@ use std::time::Duration;
 use milena_config::BrokerSettings;
 use milena_storage::compaction::{Cleanable, Cleaner, CleaningError, CleaningStats, Dirtiness, KeyMapLimits};
 use milena_storage::log_dir::OffsetCheckpoint;
-use milena_storage::planted::{self, Bug};
 use milena_storage::{ReadError, Replacement, StorageError};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
@@ -260,7 +259,7 @@ impl Shared {
             }
             let Some(taken) = self.take(&partition) else { continue };
             let mut log = partition.with_log_in_background(|log| log.cleanable());
-            if self.node.image().features.replicas_report_compaction() && !planted::is(Bug::ForgetAbsentReplicas) {
+            if self.node.image().features.replicas_report_compaction() {
                 log = log.cleaned_everywhere_below(partition.published().cleaned_everywhere);
             }
             if !log.config().cleanup_policy.compact {

@@ -17,7 +17,6 @@ use milena_storage::Log;
 use milena_storage::disk::Disk;
 use milena_storage::error::StorageError;
 use milena_storage::log_dir::OffsetCheckpoint;
-use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -239,9 +238,7 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) 
                 "[UnifiedLog partition={}] Deleting segments below offset {} due to log retention",
                 partition.topic_partition, partition.reader().log_start_offset()
             );
-            if !planted::is(Bug::RetainInSilence) {
-                partition.tell_of_log_start();
-            }
+            partition.tell_of_log_start();
             node.replicas.schedule_deletion(partition.log_dir(), deletion);
         }
         // The topic was deleted meanwhile, or an earlier line has reported why the log is offline.

@@ -8,7 +8,6 @@ use milena_metadata::image::{MetadataImage, PartitionRegistration};
 use milena_metadata::log_report::Loss;
 use milena_protocol::kafka_uuid;
 use milena_storage::log_dir::PartitionDir;
-use milena_storage::planted::{self, Bug};
 use milena_storage::{Reason, ScheduledDeletion};
 
 use super::Replicas;
@@ -79,9 +78,6 @@ impl Replicas {
     ///
     /// The assignment is corrected at once. So a note in the log dir keeps the doubt until the replicas are in sync.
     pub(super) fn doubt_returned_logs(&self, image: &MetadataImage, found: &Found) {
-        if planted::is(Bug::TrustReturnedDisk) {
-            return;
-        }
         let shared =
             || found.logs.iter().filter(|(key, _)| registration(image, **key).is_some_and(|it| it.replicas.len() > 1));
         let is_of_another_disk = |key: Key| {

@@ -5,7 +5,6 @@
 
 use milena_metadata::PartitionRegistration;
 use milena_metadata::log_report::Loss;
-use milena_storage::planted::{self, Bug};
 
 /// What is known of a partition without a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +82,6 @@ impl Traces {
         let may_be_offline = self.any_offline && !matches!(self.assigned, Assigned::Online(_));
         match self.others {
             _ if may_be_offline => Verdict::Offline,
-            _ if loss == Loss::Log && planted::is(Bug::LeadWithEmptyDisk) => Verdict::New,
             Others::InSync => Verdict::Copied(loss),
             _ if is_renamed => Verdict::Renamed,
             Others::Undecided => Verdict::Waits(loss),

@@ -14,7 +14,6 @@ use std::time::Duration;
 use milena_net::PeerStream;
 use milena_partition_core::FetchPosition;
 use milena_protocol::fetch_request::{Lane, Replica, Stream};
-use milena_storage::planted::{self, Bug};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{self, Answer, Asked, Limits, Row, Session};
@@ -215,10 +214,7 @@ impl Fetcher {
             let Some(partition) = partition.upgrade() else { continue };
             let cuts = partition.reader().cuts();
             let is_served = self.take_over(&partition, read_for, &row.answer, refused.count(&row.key)).await;
-            if row.read_for.is_none()
-                && partition.reader().was_cut_since(cuts)
-                && !planted::is(Bug::RowAnswersNewestFetch)
-            {
+            if row.read_for.is_none() && partition.reader().was_cut_since(cuts) {
                 asked.remove(&row.key);
                 may_go_on = false;
             }

@@ -18,7 +18,6 @@ use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, GAP_END, KEEPS_WAITING
 use milena_protocol::wire::{Encoding, Reader, WireError};
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
-use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use crate::brokers;
@@ -182,7 +181,7 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
             1 => (_, leader_epoch) = (field.int32()?, field.int32()?),
             CLEANED_EVERYWHERE => cleaned_everywhere = field.int64()?,
             KEEPS_WAITING => keeps_waiting = true,
-            READ_FOR if !planted::is(Bug::RowAnswersNewestFetch) => position = Some((field.int32()?, field.int64()?)),
+            READ_FOR => position = Some((field.int32()?, field.int64()?)),
             GAP_END => gap_end = field.int64()?,
             NEXT_ROW => {
                 let (stream, last_fetched_epoch, fetch_offset) = (field.int32()?, field.int32()?, field.int64()?);

@@ -12,7 +12,6 @@ use milena_metadata::image::MetadataImage;
 use milena_metrics::activity::StoreState;
 use milena_object_store::{Failure, StoreError};
 use milena_protocol::kafka_uuid;
-use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use super::{Remote, Request};
@@ -65,7 +64,6 @@ impl Remote {
     }
 
     fn marker(&self, id: Option<Uuid>) -> String {
-        let id = id.filter(|_| !planted::is(Bug::AcceptAnyStore));
         format!("{}store{}", self.root, id.map(|id| format!("-{}", kafka_uuid::encode(id))).unwrap_or_default())
     }
 }

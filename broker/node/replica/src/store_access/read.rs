@@ -10,7 +10,6 @@ use bytes::Bytes;
 use milena_metadata::record::Tier;
 use milena_protocol::file_range::FileRange;
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::planted::{self, Bug};
 use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in, snapshot};
 use milena_tier::{CHUNK_BYTES, Catalog, Kind, Object, ObjectId, Segment, SegmentIndex};
 
@@ -128,9 +127,6 @@ impl Remote {
                     Bytes::new()
                 }
             };
-            if planted::is(Bug::ReopenTieredTransactions) {
-                return Ok((end, producers));
-            }
             return Ok((end, snapshot::without_transactions(&producers).into()));
         }
     }

@@ -7,7 +7,6 @@ use milena_metadata::record::{Tier, TierRecord};
 use milena_object_store::Failure;
 use milena_protocol::Offset;
 use milena_storage::Reason;
-use milena_storage::planted::{self, Bug};
 use milena_tier::{
     Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, is_upload_due, needs_restart,
 };
@@ -117,9 +116,8 @@ impl<'a> Manifests<'a> {
     /// Acts on a log that starts after the tier. Returns whether it has committed something.
     async fn close_gap(&mut self, tier: &Tier, local_start: Offset) -> Result<bool, PartitionError> {
         let (led, partition) = (self.led, &self.led.partition);
-        let has_bug = planted::is(Bug::DropTierAtGap);
         // A tier begins where the leader's log does.
-        let verdict = if tier.is_on() && !has_bug {
+        let verdict = if tier.is_on() {
             gap::judge(led, &(tier.end()..local_start), self.began.elapsed())
         } else {
             Verdict::Skip
@@ -130,7 +128,7 @@ impl<'a> Manifests<'a> {
                 Ok(false)
             }
             Verdict::WaitFor(_) => Ok(false),
-            Verdict::Skip if tier.start == tier.end() || has_bug => {
+            Verdict::Skip if tier.start == tier.end() => {
                 led.raise_start(local_start, partition.epoch_at(local_start), Reason::Replication).await.map(|()| true)
             }
             Verdict::Skip => {
@@ -258,9 +256,7 @@ impl<'a> Manifests<'a> {
             return Ok(false);
         };
         let (id, mut found) = (self.id(newest.version + 1), None);
-        let continues = |found: &Catalog| {
-            own.as_ref().ok().is_none_or(|own| found.continues(own)) || planted::is(Bug::TakeNewestManifest)
-        };
+        let continues = |found: &Catalog| own.as_ref().ok().is_none_or(|own| found.continues(own));
         while found.is_none()
             && let Some(candidate) = newer.pop()
         {
@@ -300,9 +296,6 @@ impl<'a> Manifests<'a> {
 
     /// How much of `found` stays for a log that ends below it: all that the log has given up for it.
     fn end_of_agreement(&self, tier: &Tier, found: &Catalog) -> Offset {
-        if planted::is(Bug::CutTierToMetadata) {
-            return tier.end();
-        }
         let reader = self.led.partition.reader();
         let local_start = reader.log_start_offset();
         // Replicas close segments at different offsets, so the log may start inside a tiered one.

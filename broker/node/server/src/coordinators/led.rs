@@ -21,7 +21,6 @@ use milena_protocol::types::NO_SEQUENCE;
 use milena_protocol::{Codec, LeaderEpoch, Level, Offset, Timestamp};
 use milena_replica::replica::partition::{AckWait, AppendFailure, Partition, PartitionError, Refusal};
 use milena_storage::error::ProducerStateError;
-use milena_storage::planted::{self, Bug};
 use milena_storage::{AppendError, AppendOrigin, Reason};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -462,11 +461,7 @@ impl<S: Shard> Led<S> {
         outcome: &mut Outcome<S>,
         origin: AppendOrigin,
     ) -> Result<(), ResponseError> {
-        let versions = if planted::is(Bug::WriteNewestValues) {
-            ValueVersions::LATEST
-        } else {
-            ValueVersions::of(&self.around.replicas.image().features)
-        };
+        let versions = ValueVersions::of(&self.around.replicas.image().features);
         let (producer, is_divisible) = (outcome.producer, outcome.is_divisible);
         let needs_apply = outcome.needs_apply(&active.shard);
         let mut parts = vec![std::mem::take(&mut outcome.records)];

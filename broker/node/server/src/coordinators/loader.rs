@@ -11,7 +11,6 @@ use milena_protocol::records::records;
 use milena_protocol::{Codec, CompressionError, Offset, compression};
 use milena_replica::replica::partition::{Partition, PartitionError, Refusal};
 use milena_storage::StorageError;
-use milena_storage::planted::{self, Bug};
 
 /// Bytes read at once; a batch that is larger is read whole.
 const READ_BYTES: usize = 4 * 1024 * 1024;
@@ -76,8 +75,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
     if partition.reader().lost_from().is_some() {
         return Err(LoadError::LacksHead);
     }
-    let end = if planted::is(Bug::ForgetLastDecision) { end - 1 } else { end };
-    let mut next_offset = if planted::is(Bug::ServeBeforeLoad) { end } else { partition.reader().log_start_offset() };
+    let mut next_offset = partition.reader().log_start_offset();
     let mut buffer = Vec::new();
     let mut decompressed = Vec::new();
     while next_offset < end {

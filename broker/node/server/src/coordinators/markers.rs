@@ -21,7 +21,6 @@ use milena_storage::AppendError;
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
 use milena_storage::error::ProducerStateError;
-use milena_storage::planted::{self, Bug};
 use tokio::task::unconstrained;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -84,11 +83,6 @@ impl Markers {
     pub async fn write_all<'a>(&self, markers: impl Iterator<Item = Marker<'a>>) -> Vec<Result<(), ResponseError>> {
         let (mut appended, mut waiting) = (Vec::new(), Vec::new());
         for (row, marker) in markers.enumerate() {
-            if planted::is(Bug::WriteMarkersInTurn) {
-                let outcome = self.append(marker).await;
-                appended.push(committed(outcome, Instant::now() + COMMIT_TIMEOUT).await.map(|()| None));
-                continue;
-            }
             // Without its budget, tokio would put the append off before it stands at the lock.
             let mut append = Box::pin(unconstrained(self.append(marker)));
             appended.push((&mut append).now_or_never().unwrap_or_else(|| {

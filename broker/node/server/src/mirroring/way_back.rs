@@ -7,7 +7,6 @@ use milena_metadata::mirror::{Join, SourceTopic};
 use milena_mirror::api::{Diverged, Mirror, Topic};
 use milena_mirror::topics::Listed;
 use milena_mirror::way_back::{COLLISION, Way, compare, is_stopped_copy};
-use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use super::Link;
@@ -65,7 +64,6 @@ pub(super) async fn offered(
             found.trouble(Some(name), format!("{reason}; --recover sets the logs aside, and copies the topic anew"));
             found.diverged.push(Diverged { topic: name.to_owned(), reason, own_from });
         }
-        let stopped_at_ms = if planted::is(Bug::JoinInTime) { i64::MAX } else { stopped_at_ms };
         let crcs = copy.partitions.iter().map(|partition| partition.parting?.last_crc).chain(std::iter::repeat(None));
         let divergence = divergence.map(|(reason, own_from)| (reason.into(), own_from.into_iter().zip(crcs).collect()));
         let joins = Some(Join { topic_id: id, offsets, stopped_at_ms, acls: Vec::new(), divergence });

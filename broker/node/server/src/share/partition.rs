@@ -22,7 +22,6 @@ use milena_protocol::{LeaderEpoch, Offset};
 use milena_replica::replica::partition::PartitionError;
 use milena_replica::replica::waiters::FetchWaiters;
 use milena_share::{Ask, Batch, Change, Counted, Millis, Origin, Refusal, ShareConfig, Window};
-use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -174,7 +173,7 @@ impl SharePartition {
     pub(super) fn doubt(&self) {
         let mut state = self.state.lock();
         // The comparison also stops a former leader.
-        state.is_doubted = state.window.is_some() && !planted::is(Bug::AnswerAsFormerLeader);
+        state.is_doubted = state.window.is_some();
         self.work.notify_one();
     }
 
@@ -263,16 +262,13 @@ impl SharePartition {
         ] {
             meter.add(count);
         }
-        Ok(if planted::is(Bug::ConfirmAcceptBeforeWrite) { Stored::default() } else { stored })
+        Ok(stored)
     }
 
     /// Releases the records of a member whose session has ended.
     pub(super) fn release(&self, member: &str, config: &ShareConfig) {
         if let Some(window) = &mut self.state.lock().window {
             window.release(member, config);
-            if planted::is(Bug::ReleaseOthersRecords) {
-                window.expire(Millis::MAX, config);
-            }
             if window.has_changed() {
                 self.work.notify_one();
             }
@@ -432,9 +428,6 @@ impl SharePartition {
                 }
                 _ => GONE,
             })?;
-        }
-        if planted::is(Bug::SkipUnstoredRecords) {
-            stored.start_offset = stored.batches.last().map_or(stored.start_offset, |last| last.first_offset);
         }
 
         let mut state = self.state.lock();

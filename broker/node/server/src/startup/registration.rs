@@ -9,12 +9,10 @@ use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrat
 use kafka_protocol::protocol::StrBytes;
 use milena_config::{Advertised, ServerConfig};
 use milena_controller::{Controller, SubmitError, set_metadata_aside};
-use milena_metadata::image::LOG_REPORTS;
 use milena_replica::maintenance::reports;
 use milena_replica::node::ReplicaNode;
 use milena_replica::replica::unreported::Scope;
 use milena_storage::disk::Disk;
-use milena_storage::planted::{self, Bug};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -104,7 +102,6 @@ pub(super) async fn register(
         .with_rack(config.rack.as_deref().map(text))
         .with_log_dirs(directory_ids.to_vec())
         .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
-    request.features.retain(|feature| !planted::is(Bug::LeadWithEmptyDisk) || &*feature.name != LOG_REPORTS);
     if let Some(topic) = config.named_schema_topic() {
         request.features.push(feature(&format!("{}{topic}", registry_topic::FEATURE_PREFIX), 0, 0));
     }
@@ -113,11 +110,7 @@ pub(super) async fn register(
     loop {
         let deadline = began + config.quorum.registration_timeout;
         let call = (4, request.clone());
-        let submitted = if planted::is(Bug::ActBeforeRegistration) {
-            controller.ask(call, deadline).await
-        } else {
-            controller.submit(call, deadline).await
-        };
+        let submitted = controller.submit(call, deadline).await;
         match submitted {
             Ok(submitted) => match ResponseError::try_from_code(submitted.response.error_code) {
                 None => return Ok(submitted.response.broker_epoch),

@@ -1,7 +1,7 @@
 //! A broker gets a replica and loses it: a reassignment has ended or was given up.
 
 use milena_metadata::PartitionRegistration;
-use milena_partition_core::{PartitionCore, Planted as PlantedInCore};
+use milena_partition_core::PartitionCore;
 use milena_protocol::Offset;
 use milena_storage::log_dir::LoadLog;
 use milena_storage::{Log, Reason};
@@ -26,10 +26,9 @@ pub(super) fn load_log(world: &World) -> LoadLog {
 
 /// The core of a log that has just been opened.
 pub(super) fn begin(id: i32, mut log: Log, high_watermark: Offset, world: &World) -> (Log, PartitionCore) {
-    let planted = world.planted.and_then(Planted::in_core).map_or(PlantedInCore::none(), PlantedInCore::with);
     let core = PartitionCore::new(id, world.profile.settings(), log.position(), high_watermark);
     log.on_high_watermark(core.published().high_watermark);
-    (log, core.with_planted(planted))
+    (log, core)
 }
 
 impl Process {

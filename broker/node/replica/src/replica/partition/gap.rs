@@ -6,7 +6,6 @@
 use milena_metadata::record::Tier;
 use milena_partition_core::{FollowerFetch, FollowerLog};
 use milena_protocol::{LeaderEpoch, Offset};
-use milena_storage::planted::{self, Bug};
 
 use super::{Partition, PartitionError, Refusal};
 
@@ -19,7 +18,7 @@ impl Partition {
             let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
             registration.is_none_or(|it| it.elr.contains(&fetch.replica_id))
         };
-        self.tier().is_some_and(has_gap) && !is_eligible() && !planted::is(Bug::DropTierAtGap)
+        self.tier().is_some_and(has_gap) && !is_eligible()
     }
 
     /// Whether this log has lost its oldest segments, and a follower would begin anew after them. It would drop its own copy, or

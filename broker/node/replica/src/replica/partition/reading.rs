@@ -9,7 +9,6 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::disk::without_waiting;
 use milena_storage::error::DiskError;
 use milena_storage::leader_epochs::EpochEndOffset;
-use milena_storage::planted::{self, Bug};
 use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
 use super::{Partition, PartitionError, Published, Refusal};
@@ -174,17 +173,6 @@ impl Partition {
         Found::Local(Box::new(LocalRange { range, check: Check::Log(check), just_written, cuts }))
     }
 
-    /// `bound`, unless a test has planted a bug.
-    fn with_planted_bugs(&self, bound: Offset, fetched: &Fetched) -> Offset {
-        if planted::is(Bug::ServeAboveHighWatermark) {
-            self.reader.log_end_offset()
-        } else if planted::is(Bug::ServeOpenTransactions) {
-            fetched.high_watermark
-        } else {
-            bound
-        }
-    }
-
     /// Plans a read of what is committed, as far as this replica knows.
     pub(super) fn read_for_consumer(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
         let local = self.read_locally(published, spec);
@@ -204,7 +192,7 @@ impl Partition {
             return Ok(fetched);
         }
 
-        let upper_bound = self.with_planted_bugs(fetched.bound(spec.isolation), &fetched);
+        let upper_bound = fetched.bound(spec.isolation);
         let (max_bytes, min_one_batch) = (spec.max_bytes.max(0) as usize, spec.min_one_batch);
         // Where the reader is at the end or the answer is full, only the offset is checked.
         if start <= bounds.log_end_offset && (start >= upper_bound || (max_bytes == 0 && !min_one_batch)) {

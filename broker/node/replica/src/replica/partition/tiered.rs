@@ -16,7 +16,6 @@ use milena_metadata::image::MetadataImage;
 use milena_metadata::record::Tier;
 use milena_partition_core::FollowerAction;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
-use milena_storage::planted::{self, Bug};
 use milena_storage::{Log, LogReader, MirrorPhase, Reason, StorageError, TimestampOffset};
 
 use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
@@ -104,7 +103,6 @@ impl Partition {
             }
             Ok(None) => {}
             Err(TierError::NotYet) => fetched.found = Found::Downloading,
-            Err(_) if planted::is(Bug::SkipUnreadableTier) => return Err(Refusal::OffsetOutOfRange.into()),
             Err(error) => return Err(error.into()),
         }
         Ok(fetched)
@@ -166,7 +164,7 @@ impl Partition {
     /// Followers follow their leader's start. One that ends below the tier may not get that far, on a full disk for example.
     pub(crate) fn apply_local_retention(&self, log: &mut Log, now: Timestamp) -> Result<(), StorageError> {
         let (Some(tier), Ok(remote)) = (self.tier(), self.remote()) else { return Ok(()) };
-        let is_full = self.directory().health.is_full() && !planted::is(Bug::KeepTieredOnFullDisk);
+        let is_full = self.directory().health.is_full();
         let is_behind = log.log_end_offset() < tier.end() && is_full;
         if !(self.leader_epoch().is_some() || is_behind) || remote.lacks(self.place(), &tier) {
             return Ok(());
@@ -178,7 +176,6 @@ impl Partition {
         let keeps_last = !is_behind && log.config().mirror == MirrorPhase::Copying;
         let high_watermark = if keeps_last { high_watermark.min(log.log_end_offset() - 1) } else { high_watermark };
 
-        let has_bug = planted::is(Bug::RetainBeforeCommit) && self.reader.closed_from(tier.end()).0 > 1;
         let mut tiered_end = tier.end();
         if !is_behind && self.host.newest_image().features.checks_replicas() {
             let (_, wanted_end) = log.locally_expired(now, high_watermark, tiered_end)?;
@@ -186,7 +183,7 @@ impl Partition {
             tiered_end = tiered_end.min(shown_end.max(log.log_start_offset()));
         }
 
-        log.apply_local_retention(now, high_watermark, if has_bug { high_watermark } else { tiered_end })?;
+        log.apply_local_retention(now, high_watermark, tiered_end)?;
         if log.segments() > segments {
             self.request_commit();
         }

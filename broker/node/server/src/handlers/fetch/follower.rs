@@ -19,7 +19,6 @@ use milena_replica::fetch::session::INITIAL_EPOCH;
 use milena_replica::metrics::traffic::Counted;
 use milena_replica::replica::partition::{Partition, PartitionError};
 use milena_replica::replica::waiting_followers::{FollowerSession, Waiting};
-use milena_storage::planted::{self, Bug};
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -224,9 +223,6 @@ async fn gather(
     // Last of all, so that an answer has one row of each stream.
     for (index, stream, sent) in streams {
         let Row { response, next, .. } = &mut rows[index];
-        if let Some(next) = next.filter(|_| planted::is(Bug::CountSentRecords)) {
-            _ = sent.partition.on_follower_fetch(&next, response.high_watermark).await;
-        }
         let goes_on = session.send_ahead(sent, *next, response.high_watermark);
         response.next_row =
             next.filter(|_| goes_on).map(|FollowerFetch { fetch_offset, last_fetched_epoch, .. }| NextRow {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use milena_metrics::activity::{BlockedLetters, Obstacle};
 use milena_share::{DeadLetterConfig, DeadRecord, Window};
-use milena_storage::planted::{self, Bug};
 
 use super::{LOGGER, SharePartition, UNUSED_MS, Usage};
 use crate::share::Shares;
@@ -39,9 +38,6 @@ impl SharePartition {
             if dead.is_empty() {
                 self.letters.notified().await;
                 continue;
-            }
-            if planted::is(Bug::ArchiveBeforeDeadLetter) {
-                self.archive(shares, &dead);
             }
             let Some(config) = DeadLetterConfig::of(group, &shares.replicas.image()) else {
                 let (count, name) = (dead.len(), self.name(shares));

@@ -9,10 +9,8 @@ use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::adoption::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party, found};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QuorumBeginning};
 use milena_metadata::MetadataImage;
-use milena_metadata::decide::bootstrap_records;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
-use milena_storage::planted::{self, Bug};
 use tokio::runtime::Handle;
 
 use super::dirs::{Dirs, warning_of_root};
@@ -148,12 +146,6 @@ impl Party for Adoption {
         let (copy, mut image) = self.own.clone().ok_or("this node has no metadata")?;
         if self.source == Source::ZooKeeper {
             image = self.read_znodes_again(facts)?;
-        }
-        if planted::is(Bug::RestartProducerIds) {
-            image.producer_ids = MetadataImage::empty().producer_ids;
-        }
-        if planted::is(Bug::RaiseAdoptedFeatures) {
-            image = image.apply(&bootstrap_records(&self.config.static_config), image.offset, image.epoch).0;
         }
         Ok(Choice::new(copy, leave_out(&image, &self.gone)))
     }
