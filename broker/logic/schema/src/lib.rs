@@ -6,6 +6,7 @@ mod avro;
 pub mod json;
 mod json_schema;
 mod protobuf;
+mod varint;
 pub mod wire;
 
 use std::sync::Arc;

@@ -100,15 +100,6 @@ fn prefix(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     }
 }
 
-/// Appends an unsigned varint, as Avro and Protobuf write it.
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut bits: u64) {
-    while bits >= 0x80 {
-        out.push(bits as u8 | 0x80);
-        bits >>= 7;
-    }
-    out.push(bits as u8);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -61,7 +61,8 @@ pub(crate) fn entries(log: &Log) -> Vec<(Offset, String, Option<String>)> {
     let mut found = Vec::new();
     for batch in batches(&bytes).flatten().filter(|batch| !batch.header().attributes.is_control()) {
         assert!(batch.crc_is_valid());
-        for record in records(batch.record_bytes(), batch.header().records_count) {
+        let plain = decompress(batch.header().attributes.codec().unwrap(), batch.record_bytes(), usize::MAX).unwrap();
+        for record in records(&plain, batch.header().records_count) {
             let record = record.unwrap();
             let offset = batch.header().base_offset + i64::from(record.offset_delta);
             found.push((offset, text(record.key.unwrap_or_default()), record.value.map(text)));

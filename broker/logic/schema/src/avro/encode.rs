@@ -174,7 +174,7 @@ impl Encoder<'_> {
     }
 
     fn long(&mut self, number: i64) {
-        crate::wire::put_varint(&mut self.out, ((number << 1) ^ (number >> 63)) as u64);
+        crate::varint::put(&mut self.out, ((number << 1) ^ (number >> 63)) as u64);
     }
 }
 

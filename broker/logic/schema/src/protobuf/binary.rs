@@ -66,7 +66,7 @@ impl<'a> Raw<'a> {
     /// Appends the value without a tag.
     pub(super) fn put(self, out: &mut Vec<u8>) {
         match self {
-            Self::Varint(bits) => crate::wire::put_varint(out, bits),
+            Self::Varint(bits) => crate::varint::put(out, bits),
             Self::Fixed64(bits) => out.extend(bits.to_le_bytes()),
             Self::Fixed32(bits) => out.extend(bits.to_le_bytes()),
             Self::Group(bytes) => out.extend_from_slice(bytes),
