@@ -33,7 +33,7 @@ const OTHER_CLIENTS: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,c
     first_requests/java";
 
 const CLUSTERS: [Line; 3] = [
-    ("compat cluster-faults --rounds 4 --faults 1", &[Librdkafka, Kafka]),
+    ("compat cluster-faults --rounds 2 --faults 1", &[Librdkafka, Kafka]),
     ("compat guides", &[Librdkafka, Kafka, Kcat, Curl]),
     ("compat reassignments --rounds 4", &[Librdkafka]),
 ];
@@ -50,7 +50,7 @@ const COMPUTATIONS: [Line; 7] = [
     ("xtask kafka-tests --lint", &[KafkaTests]),
     ("xtask schemas --lint", &[Kafka, SchemaClients, Linters]),
     ("simulate --seeds 100", &[]),
-    ("simulate-nodes --seeds 5", &[]),
+    ("simulate-nodes --seeds 3", &[]),
     ("simulate-nodes --seeds 2 --seed 11 --only damage,kill,stop,cut,tiering,compaction,reassignments", &[]),
     ("simulate-nodes --mirror --seeds 1 --only kill,cut,compaction,pauses,old-formats", &[]),
     ("simulate-nodes --mirror --seeds 1 --only standby,kill,cut", &[]),

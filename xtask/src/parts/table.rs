@@ -65,6 +65,7 @@ pub(crate) const PARTS: &[Part] = &[
         steps: &[
             Run(&[
                 "compat cluster-faults --rounds 4",
+                "compat cluster-faults --rounds 4 --faults 1",
                 "compat cluster-faults --tiered --rounds 4",
                 "compat cluster-faults --tables --rounds 2",
                 "compat cluster-faults --groups --rounds 4",
@@ -77,6 +78,7 @@ pub(crate) const PARTS: &[Part] = &[
                 "compat copiers --reassignments 12",
                 "compat share-failover --rounds 3",
                 "compat streams-failover",
+                "simulate-nodes --seeds 5",
             ]),
             // Not beside the clusters: their copies of the mounts would keep a disk that has lost its power.
             Run(&[
@@ -268,6 +270,6 @@ pub(crate) const GATE: Part = Part {
     tools: test::TOOLS,
     input: TestBuild,
     covers: "",
-    minutes: 35,
+    minutes: 30,
     steps: &[Call("format and lints", test::lints), Call("the scenarios", test::run)],
 };

@@ -109,7 +109,7 @@ impl Tools {
         }
 
         self.check_go_format()?;
-        download(self.go()?.args(["vet", "./..."]).current_dir(sources.join("go")))
+        download(self.go()?.args(["vet", super::GO_COMPILER_FLAGS, "./..."]).current_dir(sources.join("go")))
     }
 
     /// gofmt needs no library, so it also checks the modules that the gate does not build.
