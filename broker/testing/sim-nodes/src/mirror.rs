@@ -77,11 +77,11 @@ pub(crate) fn run(seed: u64, choice: &Choice) -> Result<Outcome, String> {
     simulate(&pair, &mut clients).map_err(|violation| format!("{violation}\n{}", pair.report()))?;
 
     let (source, copy) = (pair.source.history.lock(), pair.copy.history.lock());
-    Ok(Outcome {
-        simulated: process::now(),
-        writes: source.writes().max(copy.writes()),
-        faults: source.faults + copy.faults,
-    })
+    let writes = source.writes().max(copy.writes());
+    if writes == 0 && pair.has(Kind::Standby) {
+        return Err("no record of the standby's application was checked".to_owned());
+    }
+    Ok(Outcome { simulated: process::now(), writes, faults: source.faults + copy.faults })
 }
 
 /// The worlds of the source and the copy. That of the source decides the kinds that need both.

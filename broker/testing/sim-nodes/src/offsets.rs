@@ -30,6 +30,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         assert_eq!(found, committed, "the offset that was committed last");
         left -= u32::from(history.lock().is_calm);
         tokio::time::sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
+        // Most changes of the coordinator fall into the pause.
+        assert_eq!(fetch(&mut client).await, committed, "the offset that was committed last");
     }
     tracing::info!("{committed} offsets committed");
 }
