@@ -130,7 +130,7 @@ enum Task {
     },
     /// Whether the tests notice the bugs of xtask/planted-bugs.txt.
     Planted {
-        /// Only the bugs with this in their names or in their checks (commas between several).
+        /// Only the bugs with this in their names (commas between several).
         #[arg(long)]
         only: Option<String>,
     },
@@ -142,7 +142,7 @@ enum Task {
         /// Begins with this seed.
         #[arg(long, default_value_t = 0)]
         seed: u64,
-        /// Runs `cargo xtask planted` for this bug, or for `all` bugs of this simulator.
+        /// Runs `cargo xtask planted` for this bug, or for `all` bugs of this simulator. That search chooses its own seeds.
         #[arg(long)]
         planted: Option<String>,
     },
@@ -279,10 +279,8 @@ fn main() -> ExitCode {
         Task::Record { only, outdated } => alone::record(only.as_deref(), outdated),
         Task::KafkaTests(options) => kafka_tests::run_selected(&options),
         Task::Faults { only, seed, rounds } => alone::faults(only.as_deref(), seed, rounds),
-        Task::Planted { only } => planted::alone(only.as_deref()),
-        Task::Simulate { planted: Some(bug), .. } => {
-            planted::alone(Some(if bug == "all" { "simulate " } else { &bug }))
-        }
+        Task::Planted { only } => planted::alone("", only.as_deref()),
+        Task::Simulate { planted: Some(bug), .. } => planted::alone("simulate ", (bug != "all").then_some(&bug)),
         Task::Simulate { seeds, seed, .. } => alone::simulate(seeds, seed),
         Task::SimulateNodes { seeds, seed, log, only, without, mirror } => {
             alone::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref(), mirror)
@@ -290,9 +288,9 @@ fn main() -> ExitCode {
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, tiered, minutes, seed } => alone::cluster_faults(groups, tiered, minutes, seed),
         Task::Upgrade { from } => alone::upgrade(&from),
-        Task::Moving { only, planted: true } => planted::alone(only.as_deref().or(Some("compat moving"))),
+        Task::Moving { only, planted: true } => planted::alone("compat moving", only.as_deref()),
         Task::Moving { only, .. } => alone::moving(only.as_deref()),
-        Task::Mirroring { only, planted: true } => planted::alone(only.as_deref().or(Some("compat mirroring"))),
+        Task::Mirroring { only, planted: true } => planted::alone("compat mirroring", only.as_deref()),
         Task::Mirroring { only, .. } => alone::mirroring(only.as_deref()),
         Task::Schemas { lint: true, .. } => Tools::install(&[Tool::Kafka, Tool::SchemaClients, Tool::Linters])
             .and_then(|it| it.lint_schema_programs())

@@ -41,23 +41,23 @@ const ROUNDS_WITHOUT: &str = "10";
 const DISK_CHECKS_AT_ONCE: usize = 6;
 
 /// `cargo xtask planted`
-pub(crate) fn alone(only: Option<&str>) -> Outcome<bool> {
-    Tools::install(TOOLS)?;
+pub(crate) fn alone(suite: &str, only: Option<&str>) -> Outcome<bool> {
     let mut gate = Gate::default();
     gate.section("planted bugs");
-    find(&mut gate, only.unwrap_or_default())?;
+    find(&mut gate, suite, only.unwrap_or_default())?;
     Ok(gate.finish(true))
 }
 
-/// Runs the checks whose bug or command contains one of the words of `only`, which has commas between them.
-pub(crate) fn find(gate: &mut Gate, only: &str) -> Outcome {
+/// Runs the checks that begin with `suite`, for the bugs whose names contain one of the comma-separated words of `only`.
+pub(crate) fn find(gate: &mut Gate, suite: &str, only: &str) -> Outcome {
     let table = Table::read()?;
     let is_chosen =
-        |check: &&Check| only.split(',').any(|word| check.bug.contains(word) || check.command.contains(word));
+        |check: &&Check| check.command.starts_with(suite) && only.split(',').any(|word| check.bug.contains(word));
     let (simulated, real): (Vec<_>, Vec<_>) = table.checks.iter().filter(is_chosen).partition(|it| it.is_simulated());
     if simulated.is_empty() && real.is_empty() {
         return Err(format!("no bug in xtask/planted-bugs.txt matches {only}").into());
     }
+    Tools::install(if real.is_empty() { &[Tool::Librdkafka] } else { TOOLS })?;
     let (on_disks, on_clusters) = real.into_iter().partition(|check| check.command.contains("ROUNDS"));
 
     let search = &Search { built: build(&table)?, tried_without_bug: Mutex::default() };
@@ -82,7 +82,7 @@ fn build(table: &Table) -> Outcome<Built> {
     let (target, copy) = (workspace().join("target"), workspace().join("target/planted"));
     copy_tree(table, &copy)?;
 
-    let programs = ["--bin=milena", "--bin=compat", "--bin=simulate", "--bin=simulate-nodes", "--test=replication"];
+    let programs = ["--bin=milena", "--bin=compat", "--bin=simulate", "--bin=simulate-nodes", "--test=binary"];
     let mut build = Built::optimising_command(&copy, &["build", "--locked", "--workspace"]);
     // Third-party crates are shared. Cargo keeps ours apart from those without bugs by the compiler's path.
     build.args(programs).env("CARGO_BUILD_BUILD_DIR", target).env("CARGO_TARGET_DIR", copy.join("target"));

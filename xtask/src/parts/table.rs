@@ -94,10 +94,10 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: planted::TOOLS,
         input: Source,
-        covers: "broker/storage broker/logic/partition-core broker/logic/mirror broker/node/replica broker/node/server broker/testing controller \
+        covers: "broker/storage broker/logic/partition-core broker/logic/mirror broker/node/replica broker/node/server broker/testing broker/tests/replication controller \
                  compat-tests/src/faults compat-tests/src/crash compat-tests/src/moving compat-tests/src/mirroring xtask/planted xtask/src/planted",
         minutes: 40,
-        steps: &[Call("planted bugs", |gate, _| planted::find(gate, ""))],
+        steps: &[Call("planted bugs", |gate, _| planted::find(gate, "", ""))],
     },
     Part {
         name: "moving",
