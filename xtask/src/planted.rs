@@ -33,7 +33,7 @@ pub(crate) const TOOLS: &[Tool] =
 const SEEDS_OF_NODES: u64 = 1_000;
 const SEEDS_OF_A_PARTITION: u64 = 5_000;
 /// On a real disk, a side effect of the bug may end a run before its check is reached.
-const ATTEMPTS: u64 = 8;
+const ATTEMPTS: u64 = 20;
 /// A check ends at its first failure. Only one power cut in four shows a recovery point that runs ahead.
 const ROUNDS_WITH_A_BUG: &str = "30";
 const ROUNDS_WITHOUT: &str = "10";
@@ -158,7 +158,11 @@ impl Search {
         for seed in 0..check.seeds() {
             let command = check.command.replace("SEED", &seed.to_string());
             let with_bug = command.replace("ROUNDS", ROUNDS_WITH_A_BUG);
-            let Some(failure) = self.failure(check, &with_bug, check.bug)? else { continue };
+            let failure = match self.failure(check, &with_bug, check.bug)? {
+                Some(failure) => failure,
+                None if check.is_simulated() => continue,
+                None => return Err(format!("`{with_bug}` passes").into()),
+            };
             let Some(line) = failure.lines().find(|line| check.words.iter().any(|words| line.contains(words))) else {
                 other_failure = failure;
                 continue;

@@ -96,7 +96,7 @@ pub(crate) const PARTS: &[Part] = &[
         input: Source,
         covers: "broker/storage broker/logic/partition-core broker/logic/mirror broker/node/replica broker/node/server broker/testing broker/tests/replication controller \
                  compat-tests/src/faults compat-tests/src/crash compat-tests/src/moving compat-tests/src/mirroring xtask/planted xtask/src/planted",
-        minutes: 40,
+        minutes: 30,
         steps: &[Call("planted bugs", |gate, _| planted::find(gate, "", ""))],
     },
     Part {
