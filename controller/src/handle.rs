@@ -333,7 +333,7 @@ impl Controller {
 
     /// Whether no change of the voters is under way, as far as this node knows.
     pub fn has_settled_voters(&self) -> bool {
-        !self.inner.node.members().1
+        self.inner.node.has_settled_voters()
     }
 
     /// Tells where other controllers listen now. Until the next call this counts more than the metadata log, which controllers that have all moved
@@ -451,7 +451,7 @@ impl Parts {
         };
         tokio::select! {
             () = writer.run() => {}
-            () = node.tick_in_company() => {}
+            () = node.follow_members() => {}
             () = succession::succeed(&node, &peers) => {}
             () = node.send_heartbeats() => {}
             () = node.resign_when_unfit() => {}

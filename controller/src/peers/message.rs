@@ -127,7 +127,6 @@ pub(crate) enum Answer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Appended {
     All,
-    UpTo(Option<LogId>),
     /// The entry before them is not the leader's.
     Conflict,
     HigherVote(Vote),
@@ -250,10 +249,6 @@ impl Answer {
                 out.put_u8(2);
                 match appended {
                     Appended::All => out.put_u8(0),
-                    Appended::UpTo(last) => {
-                        out.put_u8(1);
-                        put_option(out, last.as_ref(), put_id);
-                    }
                     Appended::Conflict => out.put_u8(2),
                     Appended::HigherVote(vote) => {
                         out.put_u8(3);
@@ -309,7 +304,6 @@ impl Answer {
             1 => Self::Vote { vote: get_vote(body)?, granted: get_flag(body)?, last: get_option(body, get_id)? },
             2 => Self::Append(match body.try_get_u8().ok()? {
                 0 => Appended::All,
-                1 => Appended::UpTo(get_option(body, get_id)?),
                 2 => Appended::Conflict,
                 3 => Appended::HigherVote(get_vote(body)?),
                 _ => return None,
@@ -455,7 +449,7 @@ mod tests {
             voters: vec![replica],
             observers: Vec::new(),
         };
-        let appended = [Appended::All, Appended::UpTo(Some(LAST)), Appended::Conflict, Appended::HigherVote(VOTE)];
+        let appended = [Appended::All, Appended::Conflict, Appended::HigherVote(VOTE)];
         let outcomes = [
             Ok(Submitted { response: Response::FenceBroker, offset: 5 }),
             Err(SubmitError::NotController { leader: Some(NODE) }),

@@ -12,7 +12,7 @@ use milena_metadata::{
 };
 use milena_storage::env::Clock;
 use openraft::{
-    raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse},
     type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf},
 };
 use tokio::{
@@ -130,10 +130,17 @@ impl Answering for Answers {
         match request {
             Request::Vote { vote, last, transfer } => {
                 let mut request = VoteRequest::new(to_raft_vote(vote), last.map(to_raft_id));
-                request.leadership_transfer = transfer;
+                request.leadership_transfer_from = leader_before(node, vote).filter(|_| transfer).map(to_raft_vote);
                 node.raft.vote(request).await.map_or_else(refused, |response| voted(&response))
             }
             Request::PreVote { vote, last } => {
+                // A leader that stands for election has restarted, and needs its lease no more. Without this, a quorum that
+                // restarts as a whole would wait for that lease.
+                if let Some(leader) = leader_before(node, vote).filter(|leader| leader.node == vote.node) {
+                    let ending = TransferLeaderRequest::new(to_raft_vote(leader), leader.node, None);
+                    // If Raft has stopped, the next call fails, too.
+                    let _ = node.raft.handle_transfer_leader(ending).await;
+                }
                 let request = VoteRequest::new(to_raft_vote(vote), last.map(to_raft_id));
                 node.raft.pre_vote(request).await.map_or_else(refused, |response| voted(&response))
             }
@@ -161,7 +168,7 @@ impl Answering for Answers {
                 };
 
                 let appended = node.raft.append_entries(request).await;
-                if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
+                if !matches!(appended, Ok(Err(AppendError::HigherVote(_))) | Err(_)) {
                     node.leader_heard.note(vote.node.id);
                 }
                 if appended.is_ok() && node.catching_up.is_on() {
@@ -170,10 +177,9 @@ impl Answering for Answers {
 
                 appended.map_or_else(refused, |response| {
                     Answer::Append(match response {
-                        AppendEntriesResponse::Success => Appended::All,
-                        AppendEntriesResponse::PartialSuccess(last) => Appended::UpTo(last.map(from_raft_id)),
-                        AppendEntriesResponse::Conflict => Appended::Conflict,
-                        AppendEntriesResponse::HigherVote(vote) => Appended::HigherVote(from_raft_vote(&vote)),
+                        Ok(_) => Appended::All,
+                        Err(AppendError::Conflict { .. }) => Appended::Conflict,
+                        Err(AppendError::HigherVote(vote)) => Appended::HigherVote(from_raft_vote(&vote)),
                     })
                 })
             }
@@ -201,6 +207,11 @@ impl Answering for Answers {
 
 fn refused(error: impl std::fmt::Display) -> Answer {
     Answer::Refused(error.to_string())
+}
+
+/// The leader that this node follows, if the `candidate` stands for the term after that leader's. A term has only one leader.
+fn leader_before(node: &RaftNode, candidate: Vote) -> Option<Vote> {
+    node.log.view().marks.vote.filter(|own| own.committed && own.term.checked_add(1) == Some(candidate.term))
 }
 
 /// The refusal of records that this node could not apply. Once they were committed, it could not even start.

@@ -125,7 +125,7 @@ impl RaftNode {
         let (peers, me) = (&self.peers, self.member);
         let profile = |id| if id == me.id { Some(peers.profile.clone()) } else { peers.profiles.of(id) };
         let step = if is_changing {
-            // A change takes two entries. Between them the quorum needs both majorities, and refuses other changes.
+            // A change of several voters takes two entries. Between them the quorum needs both majorities, and refuses other changes.
             Some(Step::Change(voters))
         } else {
             let step = next_step(me, &voters, &self.caught_up(), profile).filter(|_| peers.is_static());
@@ -198,19 +198,27 @@ impl RaftNode {
         Err(broken.to_string())
     }
 
-    /// Whether this node is a voter. During a change, the old voters count too.
+    /// Whether this node is a voter. In a joint configuration, the old voters count too.
     pub(crate) fn has_vote(&self) -> bool {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().voter_ids().any(|voter| voter == self.member)
     }
 
-    /// Who takes part, and whether a change of the voters is still under way.
+    /// Whether the last change of the voters is complete and committed, as far as this node knows.
+    pub(crate) fn has_settled_voters(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = metrics.membership_config.membership().get_joint_config();
+        voters.len() <= 1 && voters == metrics.committed_membership_config.membership().get_joint_config()
+    }
+
+    /// Who takes part, and whether the voters are in a joint configuration.
     pub(crate) fn members(&self) -> (Members, bool) {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let configs = membership.get_joint_config();
         let voters = configs.last().cloned().unwrap_or_default();
-        (Members { voters, observers: membership.learner_ids().collect() }, configs.len() > 1)
+        (Members { voters, observers: membership.non_write_voter_ids().collect() }, configs.len() > 1)
     }
 }

@@ -138,7 +138,7 @@ impl RaftNode {
         let store = SnapshotStore::open(Arc::clone(&disk), dir, Arc::clone(&env.disk_threads), config.log_dir)?;
         let members = recorded_members(&view, &store).await?.map(|membership| {
             learn_addresses(&peers, &membership);
-            Members { voters: membership.voter_ids().collect(), observers: membership.learner_ids().collect() }
+            Members { voters: membership.voter_ids().collect(), observers: membership.non_write_voter_ids().collect() }
         });
         let is_voter = |members: &Members| members.voters.iter().any(|voter| voter.id == peers.me.id);
         // An emptied disk may have received the log as a broker, which tells no start.
@@ -246,13 +246,11 @@ impl RaftNode {
         }
     }
 
-    /// Lets Raft's clock tick only while there is somebody to send heartbeats to or to hear them from: a lone idle node is not woken.
-    /// Runs until it is dropped.
-    pub(crate) async fn tick_in_company(&self) {
+    /// Learns the addresses from each change of the members. Runs until it is dropped.
+    pub(crate) async fn follow_members(&self) {
         let mut metrics = self.raft.server_metrics();
         loop {
             learn_addresses(&self.peers, metrics.borrow_watched().membership_config.membership());
-            self.raft.runtime_config().tick(self.has_company());
             if metrics.changed().await.is_err() {
                 return std::future::pending().await;
             }
@@ -507,7 +505,8 @@ fn raft_config(config: &ControllerConfig, timers: Timers) -> Config {
     let ms = |time: Duration| time.as_millis() as u64;
     Config {
         cluster_name: config.cluster_id.clone().unwrap_or_default(),
-        // Raft waits as long for the answer to a heartbeat as between two of them. `leading` sends more.
+        // `leading` sends the heartbeats, so that a lone idle node is not woken. Raft's interval is only their timeout.
+        enable_tick: false,
         heartbeat_interval: ms(timers.heartbeat),
         election_timeout_min: ms(timers.election),
         election_timeout_max: ms(timers.lease),
@@ -515,14 +514,13 @@ fn raft_config(config: &ControllerConfig, timers: Timers) -> Config {
         allow_log_reversion: Some(true),
         // A leader that hears no majority stops holding others back from an election.
         quorum_loss_probe_interval: Some(2 * ms(timers.lease)),
-        backoff: "20ms 40ms ...200ms".to_owned(),
+        backoff: Some("20ms 40ms ...200ms".to_owned()),
         enable_pre_vote: Some(true),
-        // A leader that restarts stands for election like everybody: its term is a new one, and what its log holds is committed anew before it serves.
+        // A leader that restarts begins with a pre-vote, so that it does not disturb its successor.
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_entries),
         max_in_snapshot_log_to_keep: config.snapshot_entries / 2,
         purge_batch_size: (config.snapshot_entries / 4).max(1),
-        replication_lag_threshold: config.snapshot_entries.saturating_mul(2),
         ..Config::default()
     }
 }

@@ -8,8 +8,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::{SnapshotOf, VoteOf},
 };
@@ -202,7 +202,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let (previous, committed) = (request.prev_log_id.map(from_raft_id), request.leader_commit.map(from_raft_id));
         let last = request.entries.last().map(|entry| from_raft_id(entry.log_id)).or(previous);
         let vote = from_raft_vote(&request.vote);
@@ -226,18 +226,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             Answer::Append(Appended::All) => {
                 self.told = heartbeat.map(|heartbeat| (heartbeat, sent));
                 self.acknowledged(vote.term, last, committed);
-                Ok(AppendEntriesResponse::Success)
-            }
-            Answer::Append(Appended::UpTo(last)) => {
-                self.acknowledged(vote.term, last, committed);
-                Ok(AppendEntriesResponse::PartialSuccess(last.map(to_raft_id)))
+                Ok(Ok(last.map(to_raft_id)))
             }
             Answer::Append(Appended::Conflict) => {
+                let previous = previous.ok_or_else(|| self.nonsense())?;
                 // Raft hears of it also if an older copy says so, which is not asked again: it stops counting what that disk once had.
-                self.is_older_copy(|it| previous.is_some_and(|previous| it.had(vote.term, previous)));
-                Ok(AppendEntriesResponse::Conflict)
+                self.is_older_copy(|it| it.had(vote.term, previous));
+                Ok(Err(AppendError::Conflict { log_id: to_raft_id(previous), hint: None }))
             }
-            Answer::Append(Appended::HigherVote(vote)) => Ok(AppendEntriesResponse::HigherVote(to_raft_vote(vote))),
+            Answer::Append(Appended::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(to_raft_vote(vote)))),
             _ => Err(self.nonsense().into()),
         }
     }
@@ -248,7 +245,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (vote, last) = (from_raft_vote(&request.vote), request.last_log_id.map(from_raft_id));
-        self.ask_for_vote(Request::Vote { vote, last, transfer: request.leadership_transfer }, &option).await
+        self.ask_for_vote(Request::Vote { vote, last, transfer: request.leadership_transfer_from.is_some() }, &option)
+            .await
     }
 
     async fn pre_vote(

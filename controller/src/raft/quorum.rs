@@ -29,7 +29,7 @@ pub(crate) fn notes(membership: &Membership<NodeId, BasicNode>) -> BTreeMap<Node
 
 /// Learns who observes, and where the members of a dynamic quorum listen. The log has no addresses of a static one.
 pub(crate) fn learn_addresses(peers: &Peers, membership: &Membership<NodeId, BasicNode>) {
-    peers.observers.set(membership.learner_ids());
+    peers.observers.set(membership.non_write_voter_ids());
     let notes = notes(membership);
     peers.learn_addresses(notes.iter().map(|(node, note)| (node.id, &note.endpoints)));
     if notes.values().any(|note| note.directory_id.is_some()) {
@@ -102,7 +102,11 @@ pub(crate) fn quorum_status(
         leader_epoch: metrics.current_term as i32,
         high_watermark: published.image().offset + 1,
         voters: membership.voter_ids().map(|node| replica(node, true)).collect(),
-        observers: membership.learner_ids().filter(|node| !is_gone(node)).map(|node| replica(node, false)).collect(),
+        observers: membership
+            .non_write_voter_ids()
+            .filter(|node| !is_gone(node))
+            .map(|node| replica(node, false))
+            .collect(),
     }
 }
 

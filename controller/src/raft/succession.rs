@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until, timeout_at},
 };
 
 use crate::{
@@ -26,12 +26,21 @@ const TURN: Duration = Duration::from_millis(100);
 /// Runs until it is dropped.
 pub(crate) async fn succeed(node: &RaftNode, peers: &Arc<Peers>) {
     let mut departed = peers.departures.newest();
+    // A voter that restarts honours its last leader's lease once more, unless that leader stands for election itself.
+    let first_lease_end = Instant::now() + peers.timers.lease;
     loop {
         let since = Instant::now();
+        let standing = async {
+            if since < first_lease_end {
+                let _ = timeout_at(first_lease_end, hurry(node, peers.timers.election)).await;
+                sleep_until(first_lease_end).await;
+            }
+            hurry(node, peers.timers.election).await;
+        };
         tokio::select! {
             biased;
             () = node.leader_heard.after(since) => {}
-            () = hurry(node, peers.timers.election) => {}
+            () = standing => {}
         }
         tokio::select! {
             biased;
