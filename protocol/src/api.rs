@@ -179,11 +179,7 @@ mod tests {
     #[test]
     fn agrees_with_kafka_protocol_on_every_header() {
         for api in APIS.iter().chain(&ON_CONTROLLERS) {
-            // These came after the crate was made.
-            let Ok(theirs) = ApiKey::try_from(api.key) else {
-                assert!(matches!(api.key, 88 | 89 | 93 | 94), "{api:?}");
-                continue;
-            };
+            let theirs = ApiKey::try_from(api.key).unwrap();
             for version in api.min..=api.max {
                 assert_eq!(theirs.request_header_version(version), request_header_version(api.key, version), "{api:?}");
                 assert_eq!(

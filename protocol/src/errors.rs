@@ -1,7 +1,7 @@
 //! Every error code of Apache Kafka 4.4.0 but NONE, with its name, its exception and its standard message.
 //!
 //! `errors.txt` has a line for each value of `org.apache.kafka.common.protocol.Errors`, with the fields of [`KnownError`] between
-//! tabs. The `ResponseError` of the `kafka-protocol` crate ends at code 133, and has later codes as `Unknown`.
+//! tabs.
 
 use std::sync::LazyLock;
 
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn names_the_codes_that_the_crate_lacks_too() {
+    fn every_code_has_a_name() {
         assert_eq!(
             [0, 6, 136, 9999].map(name),
             ["NONE", "NOT_LEADER_OR_FOLLOWER", "CONTROLLER_ID_NOT_REGISTERED", "UNKNOWN_SERVER_ERROR"]

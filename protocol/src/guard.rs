@@ -1,7 +1,7 @@
 //! The guard before the decoder: no frame, whatever it declares, makes us allocate much more than it weighs.
 //!
-//! kafka-protocol's decoder allocates what the wire's counts say before it looks at what follows; a Metadata request of
-//! four bytes asks for 154 GB and ends the process. So the schema's table is walked over every body first, without
+//! kafka-protocol's decoder checks a count only against the bytes that follow, and then allocates a struct of about 100 bytes
+//! for each. A frame of 100 MB could ask for 10 GB. So the schema's table is walked over every body first, without
 //! allocating: each length and count must fit into the bytes that follow, and the memory that the crate's structs will
 //! take is added up and bounded by [`decoded_limit`]: at most 32 MiB.
 //!

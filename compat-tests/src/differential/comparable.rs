@@ -8,7 +8,6 @@ use kafka_protocol::messages::{
     InitProducerIdResponse, ListOffsetsResponse, OffsetCommitResponse, OffsetFetchResponse, ProduceResponse,
     TxnOffsetCommitResponse,
 };
-use milena_protocol::messages::txn_offset_commit;
 
 use super::{log::FIRST_TIME, names::Names};
 
@@ -140,14 +139,8 @@ impl Comparable for EndTxnResponse {
 }
 
 impl Comparable for TxnOffsetCommitResponse {
-    fn normalise(&mut self, _: &mut Names) {
-        sort!(self.topics, partitions, partition_index);
-    }
-}
-
-/// Version 6, in which the workload commits one partition.
-impl Comparable for txn_offset_commit::TxnOffsetCommitResponse {
     fn normalise(&mut self, names: &mut Names) {
+        sort!(self.topics, partitions, partition_index);
         self.topics.iter_mut().for_each(|topic| names.make_common_topic(&mut topic.topic_id));
     }
 }

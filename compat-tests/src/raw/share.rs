@@ -2,22 +2,22 @@
 
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DeleteShareGroupStateRequest,
-    InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ShareGroupDescribeRequest,
-    ShareGroupHeartbeatRequest,
+    DescribeShareGroupOffsetsRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+    WriteShareGroupStateRequest,
     alter_share_group_offsets_request::{AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic},
     delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
-    delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
-    read_share_group_state_request as read,
+    delete_share_group_state_request as delete,
+    describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
+    describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic,
+    initialize_share_group_state_request as initialize, read_share_group_state_request as read,
+    read_share_group_state_summary_request as summary, write_share_group_state_request as write,
 };
 use milena_protocol::messages::{
     share_fetch::{
         AcknowledgementBatch, RequestedPartition, RequestedTopic, ShareAcknowledgeRequest, ShareFetchRequest,
     },
-    share_offsets::{self, DescribeShareGroupOffsetsRequest, RequestedGroup},
-    share_state::{
-        ReadShareGroupStateSummaryRequest, StateBatch, SummaryPartition, SummaryTopic, WritePartition,
-        WriteShareGroupStateRequest, WriteTopic,
-    },
+    share_state::StateBatch,
 };
 use uuid::Uuid;
 
@@ -92,12 +92,14 @@ pub(crate) fn share_acknowledge(
 
 /// DescribeShareGroupOffsets of one group: some partitions, or all that it has.
 pub(crate) fn share_offsets(group: &str, topics: Option<&[(&str, &[i32])]>) -> DescribeShareGroupOffsetsRequest {
-    let topic = |&(name, partitions): &(&str, &[i32])| share_offsets::RequestedTopic {
-        topic_name: name.into(),
-        partitions: partitions.to_vec(),
+    let topic = |&(name, partitions): &(&str, &[i32])| {
+        DescribeShareGroupOffsetsRequestTopic::default()
+            .with_topic_name(topic_name(name))
+            .with_partitions(partitions.to_vec())
     };
     let topics = topics.map(|topics| topics.iter().map(topic).collect());
-    DescribeShareGroupOffsetsRequest { groups: vec![RequestedGroup { group_id: group.into(), topics }] }
+    DescribeShareGroupOffsetsRequest::default()
+        .with_groups(vec![RequestedGroup::default().with_group_id(text(group).into()).with_topics(topics)])
 }
 
 /// AlterShareGroupOffsets: (partition, start offset) for each topic.
@@ -156,22 +158,21 @@ impl SharePartitions<'_> {
             delivery_count,
         };
         let finished = batches.iter().filter(|batch| batch.2 >= 2).map(|batch| batch.1 - batch.0 + 1).sum::<i64>();
-        let partitions = self.rows(|partition| WritePartition {
-            partition,
-            state_epoch,
-            leader_epoch,
-            start_offset,
-            delivery_complete_count: finished as i32,
-            state_batches: batches.iter().map(batch).collect(),
-        });
-        let topics = vec![WriteTopic { topic_id: self.topic_id, partitions }];
-        WriteShareGroupStateRequest { group_id: self.group.into(), topics }
+        let row = write::PartitionData::default()
+            .with_state_epoch(state_epoch)
+            .with_leader_epoch(leader_epoch)
+            .with_start_offset(start_offset)
+            .with_delivery_complete_count(finished as i32)
+            .with_state_batches(batches.iter().map(batch).map(Into::into).collect());
+        let rows = self.rows(|partition| row.clone().with_partition(partition));
+        let topic = write::WriteStateData::default().with_topic_id(self.topic_id).with_partitions(rows);
+        WriteShareGroupStateRequest::default().with_group_id(text(self.group)).with_topics(vec![topic])
     }
 
     pub(crate) fn summary(self) -> ReadShareGroupStateSummaryRequest {
-        let partitions = self.rows(|partition| SummaryPartition { partition, leader_epoch: 0 });
-        let topics = vec![SummaryTopic { topic_id: self.topic_id, partitions }];
-        ReadShareGroupStateSummaryRequest { group_id: self.group.into(), topics }
+        let rows = self.rows(|partition| summary::PartitionData::default().with_partition(partition));
+        let topic = summary::ReadStateSummaryData::default().with_topic_id(self.topic_id).with_partitions(rows);
+        ReadShareGroupStateSummaryRequest::default().with_group_id(text(self.group)).with_topics(vec![topic])
     }
 
     pub(crate) fn delete(self) -> DeleteShareGroupStateRequest {

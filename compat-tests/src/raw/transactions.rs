@@ -7,7 +7,6 @@ use kafka_protocol::messages::{
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
-use milena_protocol::messages::txn_offset_commit;
 use uuid::Uuid;
 
 use super::{
@@ -124,39 +123,18 @@ pub(crate) fn commit_in(
         .with_group_id(text(group).into())
         .with_producer_id(who.id.into())
         .with_producer_epoch(who.epoch)
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic])
 }
 
 /// The same request for version 6, which names topics by id. A topic that is not `known` gets an id that does not exist.
-pub(crate) fn by_topic_id(
-    request: &TxnOffsetCommitRequest,
-    known: &[Topic<'_>],
-) -> txn_offset_commit::TxnOffsetCommitRequest {
-    let topics = request.topics.iter().map(|topic| {
+pub(crate) fn by_topic_id(request: &TxnOffsetCommitRequest, known: &[Topic<'_>]) -> TxnOffsetCommitRequest {
+    let mut request = request.clone();
+    for topic in &mut request.topics {
         let found = known.iter().find(|known| known.name == topic.name.as_str());
-        let rows = topic.partitions.iter().map(|row| txn_offset_commit::TxnOffsetCommitRequestPartition {
-            partition_index: row.partition_index,
-            committed_offset: row.committed_offset,
-            committed_leader_epoch: row.committed_leader_epoch,
-            committed_metadata: row.committed_metadata.clone(),
-        });
-        txn_offset_commit::TxnOffsetCommitRequestTopic {
-            name: text(""),
-            topic_id: found.map_or(Uuid::from_u128(77), |known| known.id),
-            partitions: rows.collect(),
-        }
-    });
-    txn_offset_commit::TxnOffsetCommitRequest {
-        transactional_id: request.transactional_id.0.clone(),
-        group_id: request.group_id.clone(),
-        producer_id: request.producer_id.0,
-        producer_epoch: request.producer_epoch,
-        generation_id_or_member_epoch: request.generation_id,
-        member_id: request.member_id.clone(),
-        group_instance_id: request.group_instance_id.clone(),
-        topics: topics.collect(),
+        topic.topic_id = found.map_or(Uuid::from_u128(77), |known| known.id);
     }
+    request
 }
 
 /// EndTxn.

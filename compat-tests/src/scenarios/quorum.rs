@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use milena_protocol::messages::unregister_controller::UnregisterControllerRequest;
+use kafka_protocol::messages::UnregisterControllerRequest;
 
 use super::{Scenario, alone, cli::run, shared};
 use crate::{Outcome, cluster::Node, context::Context, raw::Connection};
@@ -19,7 +19,7 @@ fn unregistration_errors(context: &mut Context<'_>) -> Outcome {
     for (listener, address) in [("broker", context.cluster.bootstrap()), ("controller", context.cluster.controller())] {
         let mut connection = Connection::open(&address)?;
         for controller_id in [1, 77, -1] {
-            let request = UnregisterControllerRequest { controller_id };
+            let request = UnregisterControllerRequest::default().with_controller_id(controller_id);
             context.ask(format!("{listener}:{controller_id}"), &mut connection, 0, &request)?;
         }
     }

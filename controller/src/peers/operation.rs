@@ -12,14 +12,14 @@ use kafka_protocol::messages::{
     BrokerRegistrationRequest, CreateAclsRequest, CreateDelegationTokenRequest, CreatePartitionsRequest,
     CreateTopicsRequest, DeleteAclsRequest, DeleteTopicsRequest, ElectLeadersRequest, ExpireDelegationTokenRequest,
     IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, RenewDelegationTokenRequest,
-    UnregisterBrokerRequest, UpdateFeaturesRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
 use milena_metadata::Record;
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, ChangeTier, Operation, Response, TierChange};
 use milena_metadata::mirror::{ChangeMirror, MirrorOutcome};
 use milena_metadata::quota::QuotaClient;
-use milena_protocol::{guard, messages::unregister_controller::UnregisterControllerRequest, principal::Principal};
+use milena_protocol::{guard, principal::Principal};
 
 use super::fields::{get_bytes, get_text, get_uuid, put_bytes, put_text, put_uuid, rest};
 use crate::log::frame::{get_option, get_vec, put_option, put_vec};
@@ -79,6 +79,17 @@ macro_rules! requests {
                 }
             )*
             get_own(key, &mut body).ok_or_else(|| CodecError(format!("no operation with key {key} can be read here")))
+        }
+
+        /// The key and the version of each response as it travels.
+        #[cfg(test)]
+        fn response_versions() -> Vec<(i16, i16)> {
+            let versions = |response: Response| {
+                let mut buffer = BytesMut::new();
+                encode_response(&response, &mut buffer).unwrap();
+                (buffer.get_i16(), buffer.get_i16())
+            };
+            vec![$(versions(Response::$name(Default::default()))),*]
         }
 
         pub(crate) fn encode_response(response: &Response, buffer: &mut BytesMut) -> Result<(), CodecError> {
@@ -147,8 +158,9 @@ fn get_principal(body: &mut Bytes) -> Result<Principal, CodecError> {
 
 /// Every field of the answer travels: whoever asked leaves out what the client's version lacks.
 fn put_response<T: Encodable + Message>(key: i16, response: &T, buffer: &mut BytesMut) -> Result<(), CodecError> {
-    // The rows for each feature are gone from version 2 on.
-    let version = if key == UpdateFeaturesRequest::KEY { 1 } else { T::VERSIONS.max };
+    // Version 2 of UpdateFeatures lacks the rows for each feature. Release 0.7.0 cannot read version 2 of BrokerHeartbeat.
+    let is_held_back = [UpdateFeaturesRequest::KEY, BrokerHeartbeatRequest::KEY].contains(&key);
+    let version = if is_held_back { 1 } else { T::VERSIONS.max };
     buffer.put_i16(key);
     buffer.put_i16(version);
     response.encode(buffer, version).map_err(CodecError::new)
@@ -359,7 +371,10 @@ mod tests {
             )),
             Operation::CordonLogDirs { broker_id: 3, broker_epoch: 9, cordoned: vec![Uuid::from_u128(5)] },
             Operation::FenceBroker { broker_id: 3, broker_epoch: 9 },
-            Operation::UnregisterController { version: 0, request: UnregisterControllerRequest { controller_id: 3 } },
+            Operation::UnregisterController {
+                version: 0,
+                request: UnregisterControllerRequest::default().with_controller_id(3),
+            },
             Operation::ChangeTier(ChangeTier {
                 broker_id: 3,
                 broker_epoch: 9,
@@ -427,5 +442,14 @@ mod tests {
             assert!(decode(Bytes::from_static(bytes)).is_err(), "{bytes:?}");
             assert!(decode_response(Bytes::from_static(bytes)).is_err(), "{bytes:?}");
         }
+    }
+
+    /// A node decodes only the versions that its own `kafka-protocol` has. An update of that crate must not raise them.
+    #[test]
+    fn responses_travel_in_the_versions_that_earlier_releases_read() {
+        let versions: Vec<_> = response_versions().iter().map(|(key, version)| format!("{key}v{version}")).collect();
+        let expected = "19v7 20v6 37v3 44v1 33v2 43v2 45v1 46v0 62v4 63v1 73v0 56v3 64v0 94v0 67v0 57v1 30v3 31v3 51v0 49v1 \
+                        38v3 39v2 40v2";
+        assert_eq!(versions.join(" "), expected);
     }
 }

@@ -1,12 +1,11 @@
 //! Structs of Kafka's protocol, declared by their fields.
 //!
-//! [`flexible_structs!`](crate::flexible_structs) declares them. It serves the messages that the `kafka-protocol` crate lacks,
-//! and the records of share and streams groups. A message may also have versions from before the flexible encoding (KIP-482).
+//! [`flexible_structs!`](crate::flexible_structs) declares them. It serves our own messages, and the records of share and
+//! streams groups. All their versions have the flexible encoding (KIP-482).
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
@@ -49,14 +48,13 @@ pub trait Field: Sized {
 pub struct Sink<'a> {
     bytes: &'a mut BytesMut,
     version: i16,
-    encoding: Encoding,
     records: Vec<(usize, Vec<Chunk>)>,
 }
 
 impl<'a> Sink<'a> {
     /// A sink that appends to `bytes` in this flexible version.
     pub fn new(bytes: &'a mut BytesMut, version: i16) -> Self {
-        Self { bytes, version, encoding: Encoding::Flexible, records: Vec::new() }
+        Self { bytes, version, records: Vec::new() }
     }
 
     /// The version that is written.
@@ -64,14 +62,9 @@ impl<'a> Sink<'a> {
         self.version
     }
 
-    /// Whether structs end with tagged fields.
-    pub fn is_flexible(&self) -> bool {
-        self.encoding == Encoding::Flexible
-    }
-
     /// Writes primitive values.
     pub fn writer(&mut self) -> Writer<'_> {
-        Writer::new(self.bytes, self.encoding)
+        Writer::new(self.bytes, Encoding::Flexible)
     }
 
     /// Appends a tagged field: its tag, its length and its value.
@@ -201,16 +194,6 @@ impl Field for StrBytes {
     }
 }
 
-impl Field for GroupId {
-    fn read(reader: &mut Reader<'_>, version: i16) -> Result<Self, WireError> {
-        StrBytes::read(reader, version).map(Self)
-    }
-
-    fn write(&self, sink: &mut Sink<'_>) {
-        self.0.write(sink);
-    }
-}
-
 impl<T: Field> Field for Vec<T> {
     fn read(reader: &mut Reader<'_>, version: i16) -> Result<Self, WireError> {
         Self::read_nullable(reader, version)?.ok_or(WireError::UnexpectedNull)
@@ -224,8 +207,7 @@ impl<T: Field> Field for Vec<T> {
     }
 
     fn read_nullable(reader: &mut Reader<'_>, version: i16) -> Result<Option<Self>, WireError> {
-        let element_bytes = if reader.is_flexible() { T::BYTES_MIN } else { 1 };
-        reader.nullable_array(element_bytes, |reader| T::read(reader, version))
+        reader.nullable_array(T::BYTES_MIN, |reader| T::read(reader, version))
     }
 
     fn write_nullable(value: Option<&Self>, sink: &mut Sink<'_>) {
@@ -261,8 +243,6 @@ impl<T: Field> Field for Option<T> {
 /// ```
 ///
 /// Both bounds are inclusive. A field that its version lacks has its default. A tagged field that has its default is not written.
-///
-/// With `impl` in place of `pub struct`, the fields are those of an existing struct, which has its own defaults.
 #[macro_export]
 macro_rules! flexible_structs {
     ($(
@@ -296,9 +276,6 @@ macro_rules! flexible_structs {
                 $(if true $(&& sink.version() >= $since)? $(&& sink.version() <= $until)? {
                     $crate::messages::flexible::Field::write(&self.$field, sink);
                 })*
-                if !sink.is_flexible() {
-                    return;
-                }
                 $($(let $tagged = self.$tagged != $crate::flexible_structs!(@default $tagged_type $(, $tagged_default)?);)*)?
                 sink.writer().unsigned_varint(0 $($(+ u32::from($tagged))*)?);
                 $($(if $tagged {
@@ -343,7 +320,7 @@ macro_rules! flexible_structs {
     (@default $type:ty, $default:expr) => { $default };
 }
 
-/// Gives a request and its response the traits of the `kafka-protocol` crate. [`crate::api`] says which versions are flexible.
+/// Gives a request and its response the traits of the `kafka-protocol` crate.
 macro_rules! flexible_api {
     ($key:literal, $min:literal..=$max:literal, $request:ident, $response:ident) => {
         flexible_api!(@message $request, $key, $min, $max, request_header_version);
@@ -359,7 +336,7 @@ macro_rules! flexible_api {
             use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
             use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
 
-            use super::flexible::{decode, encode, encoding, size};
+            use super::flexible::{decode, encode, size};
 
             impl Message for $name {
                 const VERSIONS: VersionRange = VersionRange { min: $min, max: $max };
@@ -374,19 +351,19 @@ macro_rules! flexible_api {
 
             impl Encodable for $name {
                 fn encode<B: ByteBufMut>(&self, buffer: &mut B, version: i16) -> anyhow::Result<()> {
-                    encode(self, version, encoding($key, version))?.iter().for_each(|bytes| buffer.put_slice(bytes));
+                    encode(self, version)?.iter().for_each(|bytes| buffer.put_slice(bytes));
                     Ok(())
                 }
 
                 fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-                    Ok(size(self, version, encoding($key, version)))
+                    Ok(size(self, version))
                 }
             }
 
             impl Decodable for $name {
                 fn decode<B: ByteBuf>(buffer: &mut B, version: i16) -> anyhow::Result<Self> {
                     let body = buffer.peek_bytes(0..buffer.remaining());
-                    let (message, length) = decode(&body, version, encoding($key, version))?;
+                    let (message, length) = decode(&body, version)?;
                     buffer.advance(length);
                     Ok(message)
                 }
@@ -397,20 +374,16 @@ macro_rules! flexible_api {
 
 pub(super) use flexible_api;
 
-pub(super) fn encoding(key: i16, version: i16) -> Encoding {
-    if crate::api::is_flexible(key, version) { Encoding::Flexible } else { Encoding::Plain }
-}
-
 /// A message, and how many bytes it took.
-pub(super) fn decode<T: Field>(bytes: &Bytes, version: i16, encoding: Encoding) -> Result<(T, usize), WireError> {
-    let mut reader = Reader::of_frame(bytes, encoding);
+pub(super) fn decode<T: Field>(bytes: &Bytes, version: i16) -> Result<(T, usize), WireError> {
+    let mut reader = Reader::of_frame(bytes, Encoding::Flexible);
     Ok((T::read(&mut reader, version)?, bytes.len() - reader.remaining()))
 }
 
 /// The pieces of a message whose records are in memory.
-pub(super) fn encode(message: &impl Field, version: i16, encoding: Encoding) -> anyhow::Result<Vec<Bytes>> {
+pub(super) fn encode(message: &impl Field, version: i16) -> anyhow::Result<Vec<Bytes>> {
     let mut bytes = BytesMut::new();
-    let mut sink = Sink { encoding, ..Sink::new(&mut bytes, version) };
+    let mut sink = Sink::new(&mut bytes, version);
     message.write(&mut sink);
     let in_memory = |chunk| match chunk {
         Chunk::Bytes(bytes) => Ok(bytes),
@@ -419,9 +392,9 @@ pub(super) fn encode(message: &impl Field, version: i16, encoding: Encoding) -> 
     sink.into_chunks().into_iter().map(in_memory).collect()
 }
 
-pub(super) fn size(message: &impl Field, version: i16, encoding: Encoding) -> usize {
+pub(super) fn size(message: &impl Field, version: i16) -> usize {
     let mut bytes = BytesMut::new();
-    let mut sink = Sink { encoding, ..Sink::new(&mut bytes, version) };
+    let mut sink = Sink::new(&mut bytes, version);
     message.write(&mut sink);
     sink.size()
 }
@@ -431,10 +404,7 @@ mod tests {
     use kafka_protocol::protocol::{Decodable, Encodable, Request};
     use proptest::prelude::*;
 
-    use super::super::{
-        add_raft_voter, delete_groups, describe_log_dirs, share_fetch, share_offsets, share_state, streams_group,
-        txn_offset_commit, write_txn_markers,
-    };
+    use super::super::{share_fetch, streams_group, write_txn_markers};
     use super::*;
     use crate::definitions::sample::{self, Sample, SiteKind};
     use crate::definitions::{self, Message};
@@ -492,16 +462,8 @@ mod tests {
     #[test]
     fn every_message_writes_back_the_samples_of_kafkas_schema() {
         check::<write_txn_markers::WriteTxnMarkersRequest>();
-        check::<txn_offset_commit::TxnOffsetCommitRequest>();
-        check::<delete_groups::DeleteGroupsRequest>();
-        check::<describe_log_dirs::DescribeLogDirsRequest>();
-        check::<add_raft_voter::AddRaftVoterRequest>();
-        check::<crate::messages::unregister_controller::UnregisterControllerRequest>();
         check::<share_fetch::ShareFetchRequest>();
         check::<share_fetch::ShareAcknowledgeRequest>();
-        check::<share_state::WriteShareGroupStateRequest>();
-        check::<share_state::ReadShareGroupStateSummaryRequest>();
-        check::<share_offsets::DescribeShareGroupOffsetsRequest>();
         check::<streams_group::StreamsGroupHeartbeatRequest>();
         check::<streams_group::StreamsGroupDescribeRequest>();
         check::<streams_group::StreamsGroupTopologyDescriptionUpdateRequest>();
@@ -512,8 +474,7 @@ mod tests {
         fn any_bytes_are_parsed_or_refused(bytes: Vec<u8>, version in 1_i16..=2) {
             let mut body = Bytes::from(bytes);
             let _ = write_txn_markers::WriteTxnMarkersRequest::decode(&mut body.clone(), version);
-            let _ = describe_log_dirs::DescribeLogDirsRequest::decode(&mut body.clone(), version);
-            let _ = add_raft_voter::AddRaftVoterRequest::decode(&mut body, version - 1);
+            let _ = share_fetch::ShareFetchRequest::decode(&mut body, version);
         }
     }
 
@@ -525,13 +486,11 @@ mod tests {
                 [since 2] new: i16,
             }
         }
-        for (version, encoding, expected, read) in [
-            (0, Encoding::Plain, &[1][..], Replaced { old: 1, new: 0 }),
-            (1, Encoding::Flexible, &[1, 0], Replaced { old: 1, new: 0 }),
-            (2, Encoding::Flexible, &[0, 2, 0], Replaced { old: 0, new: 2 }),
-        ] {
-            assert_eq!(encode(&Replaced { old: 1, new: 2 }, version, encoding).unwrap().concat(), expected);
-            assert_eq!(decode(&Bytes::copy_from_slice(expected), version, encoding), Ok((read, expected.len())));
+        for (version, expected, read) in
+            [(1, &[1, 0][..], Replaced { old: 1, new: 0 }), (2, &[0, 2, 0], Replaced { old: 0, new: 2 })]
+        {
+            assert_eq!(encode(&Replaced { old: 1, new: 2 }, version).unwrap().concat(), expected);
+            assert_eq!(decode(&Bytes::copy_from_slice(expected), version), Ok((read, expected.len())));
         }
     }
 
@@ -551,8 +510,8 @@ mod tests {
             (Tagged { id: 7, epoch: 0, names: Vec::new() }, &[7, 1, 0, 2, 0, 0]),
             (Tagged { id: 7, epoch: -1, names: vec!["a".into()] }, &[7, 1, 2, 3, 2, 2, b'a']),
         ] {
-            assert_eq!(encode(&value, 0, Encoding::Flexible).unwrap().concat(), expected);
-            assert_eq!(decode(&Bytes::copy_from_slice(expected), 0, Encoding::Flexible), Ok((value, expected.len())));
+            assert_eq!(encode(&value, 0).unwrap().concat(), expected);
+            assert_eq!(decode(&Bytes::copy_from_slice(expected), 0), Ok((value, expected.len())));
         }
     }
 }

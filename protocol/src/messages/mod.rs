@@ -1,21 +1,13 @@
-//! Messages and versions that the `kafka-protocol` crate lacks. All are declared with [`flexible`]. Versions that are too old
-//! for the crate are rewritten by [`crate::legacy`].
+//! Messages for which the structs of the `kafka-protocol` crate do not suffice. Each module says why. All are declared with
+//! [`flexible`]. Versions that are too old for the crate are rewritten by [`crate::legacy`].
 //!
 //! Bodies must have passed the guard. Fetch and Produce are not here: their codecs are written by hand, for speed.
 
-pub mod add_raft_voter;
 pub mod api_versions;
-pub mod delete_groups;
-pub mod describe_log_dirs;
 pub mod flexible;
-pub mod offset_commit;
-pub mod offset_fetch;
 pub mod share_fetch;
-pub mod share_offsets;
 pub mod share_state;
 pub mod streams_group;
-pub mod txn_offset_commit;
-pub mod unregister_controller;
 pub mod write_txn_markers;
 
 pub use crate::legacy::LegacyError;
@@ -42,18 +34,27 @@ pub(crate) fn crate_error(error: impl std::fmt::Display) -> MessageError {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use kafka_protocol::messages::ListOffsetsRequest;
-    use kafka_protocol::protocol::Decodable as _;
+    use kafka_protocol::messages::{
+        ApiVersionsRequest, DescribeLogDirsResponse, ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest,
+        TxnOffsetCommitRequest,
+    };
+    use kafka_protocol::protocol::{Decodable, Encodable};
 
     use crate::test_support::golden_message;
 
+    fn check<T: Decodable + Encodable>(name: &str, version: i16) {
+        let (golden, mut written) = (golden_message(&format!("{name}-{version}")), Vec::new());
+        T::decode(&mut Bytes::from(golden.clone()), version).unwrap().encode(&mut written, version).unwrap();
+        assert_eq!(written, golden, "{name}");
+    }
+
     #[test]
-    fn list_offsets_11_is_version_10_on_the_wire() {
-        let mut body = Bytes::from(golden_message("list-offsets-11"));
-        let request = ListOffsetsRequest::decode(&mut body, 10).unwrap();
-        assert!(body.is_empty());
-        assert_eq!((request.isolation_level, request.timeout_ms), (1, 7));
-        let partition = &request.topics[0].partitions[0];
-        assert_eq!((partition.partition_index, partition.timestamp), (2, -6));
+    fn the_crate_writes_back_the_newest_versions_that_kafka_writes() {
+        check::<ApiVersionsRequest>("api-versions", 5);
+        check::<DescribeLogDirsResponse>("describe-log-dirs", 5);
+        check::<ListOffsetsRequest>("list-offsets", 11);
+        check::<OffsetCommitRequest>("offset-commit", 10);
+        check::<OffsetFetchRequest>("offset-fetch", 10);
+        check::<TxnOffsetCommitRequest>("txn-offset-commit", 6);
     }
 }

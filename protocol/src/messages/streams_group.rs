@@ -1,5 +1,8 @@
 //! StreamsGroupHeartbeat (key 88) and StreamsGroupDescribe (key 89), versions 0 and 1 (KIP-1071, KIP-1357), and
 //! StreamsGroupTopologyDescriptionUpdate (key 93), version 0 (KIP-1331).
+//!
+//! The coordinator keeps these structs and stores them in its records. The strings of the crate's structs would keep whole frames
+//! in memory.
 
 use std::sync::Arc;
 

@@ -29,10 +29,6 @@ impl<'a> Reader<'a> {
         Reader { bytes: frame, encoding, frame: Some(frame) }
     }
 
-    pub(crate) fn is_flexible(&self) -> bool {
-        self.encoding == Encoding::Flexible
-    }
-
     /// How many bytes are left.
     pub fn remaining(&self) -> usize {
         self.bytes.len()

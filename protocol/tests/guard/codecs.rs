@@ -165,5 +165,9 @@ pub(crate) fn all() -> Vec<Codec> {
         DescribeShareGroupOffsetsRequest
         AlterShareGroupOffsetsRequest
         DeleteShareGroupOffsetsRequest
+        StreamsGroupHeartbeatRequest
+        StreamsGroupDescribeRequest
+        StreamsGroupTopologyDescriptionUpdateRequest
+        UnregisterControllerRequest
     }
 }

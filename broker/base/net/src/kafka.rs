@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use milena_protocol::kafka_protocol::ResponseError;
-use milena_protocol::kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
+use milena_protocol::kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
 use milena_protocol::kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 use milena_protocol::{api, frame, guard};
 use tokio::time::timeout;
@@ -104,7 +104,7 @@ impl Connection {
 
     /// The newest version of a request that both sides speak, up to `highest`.
     pub fn version<R: Request>(&self, highest: i16) -> Result<i16, RequestError> {
-        self.version_of(R::KEY, R::VERSIONS.min..=R::VERSIONS.max.min(highest))
+        self.version_of(R::KEY, R::VERSIONS.min..=highest_version::<R>().min(highest))
     }
 
     /// The newest of the `known` versions of an API that the server speaks.
@@ -197,4 +197,11 @@ pub fn decode<R: Request>(mut body: Bytes, version: i16) -> Result<R::Response, 
 
 fn unreadable(error: impl ToString) -> RequestError {
     RequestError::Unreadable(error.to_string())
+}
+
+/// The highest version in which our clients send a request. They name the topics of offsets, so they cannot use version 10 of
+/// these APIs, which has only topic ids.
+pub fn highest_version<R: Request>() -> i16 {
+    let is_about_offsets = matches!(ApiKey::try_from(R::KEY), Ok(ApiKey::OffsetCommit | ApiKey::OffsetFetch));
+    if is_about_offsets { 9 } else { R::VERSIONS.max }
 }

@@ -13,9 +13,11 @@ use milena_protocol::RequestHead;
 use milena_protocol::api::{self, API_VERSIONS};
 use milena_protocol::kafka_protocol::ResponseError;
 use milena_protocol::kafka_protocol::messages::{
-    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
-use milena_protocol::messages::api_versions::{ApiVersionsRequest, response_version};
+use milena_protocol::kafka_protocol::protocol::Decodable as _;
+use milena_protocol::messages::api_versions::is_valid;
 use milena_protocol::principal::Principal;
 
 use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
@@ -258,7 +260,8 @@ impl ServerExchange {
 
 fn is_valid_api_versions(head: &RequestHead, body: &Bytes) -> bool {
     frames::has_known_version(head)
-        && ApiVersionsRequest::from_body(body, head.api_version).is_ok_and(|request| request.is_valid(head.api_version))
+        && ApiVersionsRequest::decode(&mut body.clone(), head.api_version)
+            .is_ok_and(|request| is_valid(&request, head.api_version))
 }
 
 /// The answer to a request that belongs before the mechanism's messages.
@@ -266,10 +269,7 @@ fn illegal_state(head: &RequestHead) -> Option<Bytes> {
     let code = ResponseError::IllegalSaslState.code();
     match head.api_key {
         HANDSHAKE => Some(frames::answer(head, &SaslHandshakeResponse::default().with_error_code(code))),
-        API_VERSIONS => {
-            let head = RequestHead { api_version: response_version(head.api_version), ..head.clone() };
-            Some(frames::answer(&head, &ApiVersionsResponse::default().with_error_code(code)))
-        }
+        API_VERSIONS => Some(frames::answer(head, &ApiVersionsResponse::default().with_error_code(code))),
         _ => None,
     }
 }

@@ -6,9 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, MetadataResponse, RemoveRaftVoterRequest, UnregisterBrokerRequest,
-    describe_log_dirs_response::DescribeLogDirsResult,
+    UnregisterControllerRequest, describe_log_dirs_response::DescribeLogDirsResult,
 };
-use milena_protocol::messages::unregister_controller::UnregisterControllerRequest;
 use uuid::Uuid;
 
 use crate::client::{Client, Error, Node, To, check, error::code};
@@ -37,7 +36,8 @@ pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
 /// Makes the cluster forget a controller.
 pub async fn unregister_controller(client: &mut Client, id: i32) -> Result<(), Error> {
     let done = client.operation("unregisterController", async |client| {
-        let answer = client.ask(To::Controller, |_| UnregisterControllerRequest { controller_id: id }).await?;
+        let answer =
+            client.ask(To::Controller, |_| UnregisterControllerRequest::default().with_controller_id(id)).await?;
         check(answer.error_code, answer.error_message.as_ref())
     });
     done.await

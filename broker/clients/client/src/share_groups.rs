@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    ShareGroupDescribeRequest,
     alter_share_group_offsets_request::{AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic},
     delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
+    describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
     share_group_describe_response,
 };
-use milena_protocol::messages::share_offsets::{DescribeShareGroupOffsetsRequest, RequestedGroup};
 
 use crate::{
     client::{
@@ -63,8 +64,8 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 /// The positions of a group. A partition for which the broker reports an error is left out, as in Kafka's client.
 pub async fn positions(client: &mut Client, id: &str) -> Result<BTreeMap<TopicPartition, SharePosition>, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let request =
-        DescribeShareGroupOffsetsRequest { groups: vec![RequestedGroup { group_id: id.into(), topics: None }] };
+    let request = DescribeShareGroupOffsetsRequest::default()
+        .with_groups(vec![RequestedGroup::default().with_group_id(text(id).into()).with_topics(None)]);
     let answer = client.ask(To::Node(coordinator), |_| request).await?;
 
     let mut positions = BTreeMap::new();

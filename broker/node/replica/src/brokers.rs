@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::RequestHeader;
+use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use milena_net::{Connector, PeerStream};
-use milena_protocol::messages::api_versions::ApiVersionsRequest;
 use milena_protocol::{Offset, api, frame, guard};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -144,13 +143,13 @@ impl Brokers {
     /// Fails if another broker answers. A cache of DNS may name an address that has passed to another broker, and the
     /// connection would outlive that mistake. An earlier release answers UNSUPPORTED_VERSION, and passes.
     async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<()> {
-        let expected = ApiVersionsRequest {
-            client_software_name: StrBytes::from_static_str(SOFTWARE_NAME),
-            client_software_version: StrBytes::from_static_str(env!("CARGO_PKG_VERSION")),
-            cluster_id: Some(StrBytes::from_string(self.cluster_id.clone())),
-            node_id: broker,
-        };
-        let body = expected.to_body(IDENTITY_VERSION).map_err(io::Error::other)?;
+        let expected = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
+            .with_cluster_id(Some(StrBytes::from_string(self.cluster_id.clone())))
+            .with_node_id(broker);
+        let mut body = Vec::new();
+        expected.encode(&mut body, IDENTITY_VERSION).map_err(io::Error::other)?;
         stream.send(&request(self.id, api::API_VERSIONS, IDENTITY_VERSION, &body)?).await?;
 
         // In every version, the error code follows a header of version 0.

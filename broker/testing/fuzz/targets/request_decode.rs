@@ -80,12 +80,7 @@ fn request(key: i16, version: i16, body: &[u8]) {
     };
     match key {
         0 => _ = ProduceRequest::decode(BytesMut::from(&bytes[..]), version),
-        18 => _ = messages::api_versions::ApiVersionsRequest::from_body(&bytes, version),
         27 => _ = messages::write_txn_markers::WriteTxnMarkersRequest::decode(&mut bytes.clone(), version),
-        28 => _ = messages::txn_offset_commit::TxnOffsetCommitRequest::decode(&mut bytes.clone(), version),
-        35 => _ = messages::describe_log_dirs::DescribeLogDirsRequest::decode(&mut bytes.clone(), version),
-        42 => _ = messages::delete_groups::DeleteGroupsRequest::decode(&mut bytes.clone(), version),
-        80 => _ = messages::add_raft_voter::AddRaftVoterRequest::decode(&mut bytes.clone(), version),
         _ => {}
     }
     let Ok(api) = ApiKey::try_from(key) else { return };
@@ -95,8 +90,6 @@ fn request(key: i16, version: i16, body: &[u8]) {
     let (decoded, allocated) = allocated_by(|| RequestKind::decode(api, &mut bytes, version));
     let decoded = match decoded {
         Ok(decoded) => decoded,
-        // The newest versions of a few APIs are known to the crate by their numbers only.
-        Err(error) if format!("{error:#}").contains("specified version not supported") => return,
         Err(error) => panic!("the guard accepts {api:?} v{version}, the decoder says {error:#}"),
     };
     assert!(allocated <= bound + 1024, "{api:?} v{version}: {allocated} bytes, {bound} announced");
@@ -121,8 +114,6 @@ fn response(key: i16, version: i16, body: &[u8]) {
     let (decoded, allocated) = allocated_by(|| ResponseKind::decode(api, &mut Bytes::copy_from_slice(body), version));
     let decoded = match decoded {
         Ok(decoded) => decoded,
-        // The newest versions of a few APIs are known to the crate by their numbers only.
-        Err(error) if format!("{error:#}").contains("specified version not supported") => return,
         Err(error) => panic!("the guard accepts {api:?} v{version}, the decoder says {error:#}"),
     };
     let bound = guard::decoded_limit(body.len()) + body.len();

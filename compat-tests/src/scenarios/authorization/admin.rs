@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
     DescribeQuorumRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
     ListConfigResourcesRequest, ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
-    UpdateFeaturesRequest, UpdateRaftVoterRequest,
+    UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest,
     alter_client_quotas_request::{EntityData, EntryData},
     alter_configs_request,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
@@ -21,7 +21,6 @@ use kafka_protocol::messages::{
     list_partition_reassignments_request::ListPartitionReassignmentsTopics,
     update_features_request::FeatureUpdateKey,
 };
-use milena_protocol::messages::unregister_controller::UnregisterControllerRequest;
 
 use super::matrix::PermissionMatrix;
 use crate::{
@@ -162,7 +161,7 @@ fn of_controllers(matrix: &mut PermissionMatrix<'_, '_>) -> Outcome {
         UpdateFeaturesRequest::default().with_feature_updates(vec![row])
     })?;
     matrix.ask("UnregisterBroker", 0..=0, |_| UnregisterBrokerRequest::default().with_broker_id(77.into()))?;
-    matrix.ask("UnregisterController", 0..=0, |_| UnregisterControllerRequest { controller_id: 77 })?;
+    matrix.ask("UnregisterController", 0..=0, |_| UnregisterControllerRequest::default().with_controller_id(77))?;
     matrix.ask("DescribeQuorum", 0..=2, |_| DescribeQuorumRequest::default())?;
     matrix.ask("RemoveRaftVoter", 0..=0, |_| RemoveRaftVoterRequest::default().with_cluster_id(Some(text(MISSING))))?;
     matrix.ask("AddRaftVoter", 0..=0, |_| {

@@ -1,11 +1,10 @@
 //! The permissions of requests about groups and transactions. Most name an unknown member or producer, and so change nothing.
 
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DescribeGroupsRequest, DescribeTransactionsRequest,
-    ListGroupsRequest, ListTransactionsRequest, OffsetDeleteRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest,
+    DescribeTransactionsRequest, ListGroupsRequest, ListTransactionsRequest, OffsetDeleteRequest,
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
 };
-use milena_protocol::messages::delete_groups::DeleteGroupsRequest;
 use uuid::Uuid;
 
 use super::matrix::PermissionMatrix;
@@ -85,7 +84,7 @@ fn consumer_group(matrix: &mut PermissionMatrix<'_, '_>, topic: &str) -> Outcome
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(group).into()]);
         request.with_include_authorized_operations(true)
     })?;
-    matrix.ask("DeleteGroups", 0..=3, |_| DeleteGroupsRequest { groups_names: vec![text(group).into()] })
+    matrix.ask("DeleteGroups", 0..=3, |_| DeleteGroupsRequest::default().with_groups_names(vec![text(group).into()]))
 }
 
 /// Another broker once served these APIs without authorization (CVE-2023-50976).

@@ -1,7 +1,8 @@
 //! DescribeGroups (key 15), ListGroups (16) and DeleteGroups (42).
 
-use kafka_protocol::messages::{DescribeGroupsRequest, ListGroupsRequest, describe_groups_response::DescribedGroup};
-use milena_protocol::messages::delete_groups::DeleteGroupsRequest;
+use kafka_protocol::messages::{
+    DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest, describe_groups_response::DescribedGroup,
+};
 use serde_json::{Value, json};
 
 use super::{
@@ -132,8 +133,9 @@ fn list(context: &mut Context<'_>) -> Outcome {
 fn delete_groups(context: &mut Context<'_>) -> Outcome {
     let id = context.create_topic("delete-groups", 1, &[])?;
     let topic = Topic { name: "delete-groups", id };
-    let request =
-        |groups: &[&str]| DeleteGroupsRequest { groups_names: groups.iter().map(|group| text(group).into()).collect() };
+    let request = |groups: &[&str]| {
+        DeleteGroupsRequest::default().with_groups_names(groups.iter().map(|group| text(group).into()).collect())
+    };
     for version in 0..=3 {
         let [simple, busy, none] = ["simple", "busy", "none"].map(|name| format!("delete-groups-v{version}-{name}"));
         for group in [&simple, &busy, &none, ""] {
@@ -195,7 +197,7 @@ fn last_offset(context: &mut Context<'_>) -> Outcome {
     }
     state_of(context, "state", group)?;
     for step in ["delete", "delete-again"] {
-        let request = DeleteGroupsRequest { groups_names: vec![text(group).into()] };
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![text(group).into()]);
         context.ask(step, &mut connection, 2, &request)?;
     }
     Ok(())

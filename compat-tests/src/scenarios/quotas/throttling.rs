@@ -4,14 +4,11 @@ use std::{fmt::Debug, time::Duration};
 
 use kafka_protocol::{
     messages::{
-        ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ListGroupsRequest,
-        ProduceRequest, create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
+        ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest,
+        ListGroupsRequest, ProduceRequest, TxnOffsetCommitRequest, UnregisterControllerRequest,
+        create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
     },
     protocol::Request,
-};
-use milena_protocol::messages::{
-    delete_groups::DeleteGroupsRequest, txn_offset_commit::TxnOffsetCommitRequest,
-    unregister_controller::UnregisterControllerRequest,
 };
 use serde_json::{Value, json};
 
@@ -160,7 +157,7 @@ pub(super) fn request_percentage(context: &mut Context<'_>) -> Outcome {
     let name = "quota-request";
     let topic = Topic { name, id: context.create_topic(name, 1, &[])? };
     set_quotas(context, &[("client-id=busy", "request_percentage=1e-12")])?;
-    let unregistration = UnregisterControllerRequest { controller_id: 77 };
+    let unregistration = UnregisterControllerRequest::default().with_controller_id(77);
     for (step, mut answer) in [
         ("api-versions", answer_to_client(context, "busy", 2, &ApiVersionsRequest::default())?),
         ("api-versions-5", call_expecting(&mut first_node_as(context, "busy")?, None, -1)?.to_json()),

@@ -1,8 +1,7 @@
 //! The start offsets of share groups: DescribeShareGroupOffsets (key 90), AlterShareGroupOffsets (91),
 //! DeleteShareGroupOffsets (92), and what DeleteGroups does to them.
 
-use kafka_protocol::messages::DeleteGroupsRequest;
-use milena_protocol::messages::share_offsets::DescribeShareGroupOffsetsRequest;
+use kafka_protocol::messages::{DeleteGroupsRequest, DescribeShareGroupOffsetsRequest};
 
 use super::{FROM_THE_START, ShareQueue};
 use crate::{

@@ -333,7 +333,8 @@ fn commits_in_an_older_epoch(context: &mut Context<'_>) -> Outcome {
         ] {
             let plain = context.demand(9, &commit(9, &identity(&a, epoch), topic, vec![committed(partition, 1)]))?;
             let request = commit_in(&producer, group, group, partition, 2);
-            let transactional = context.demand(5, &request.with_member_id(text("a")).with_generation_id(epoch))?;
+            let transactional =
+                context.demand(5, &request.with_member_id(text("a")).with_generation_id_or_member_epoch(epoch))?;
             let errors = [plain.topics[0].partitions[0].error_code, transactional.topics[0].partitions[0].error_code];
             context.record(format!("{stage}:{step}"), json!(errors));
         }

@@ -144,7 +144,10 @@ fn errors(context: &mut Context<'_>) -> Outcome {
             ("no-topics", good(&producer).with_topics(Vec::new())),
         ];
         if version >= 3 {
-            cases.push(("of-a-generation", good(&producer).with_generation_id(3).with_member_id(text("stranger"))));
+            cases.push((
+                "of-a-generation",
+                good(&producer).with_generation_id_or_member_epoch(3).with_member_id(text("stranger")),
+            ));
             cases.push(("of-a-member", good(&producer).with_member_id(text("stranger"))));
         }
         for (name, request) in cases {
@@ -183,7 +186,7 @@ fn members(context: &mut Context<'_>) -> Outcome {
         ] {
             for version in [3, 5, 6] {
                 let request = commit_in(&producer, group, group, 0, 5)
-                    .with_generation_id(who.generation)
+                    .with_generation_id_or_member_epoch(who.generation)
                     .with_member_id(text(&who.member_id))
                     .with_group_instance_id(who.instance.as_deref().map(text));
                 let step = format!("{state}:v{version}:{step}");
@@ -212,7 +215,7 @@ fn groups(context: &mut Context<'_>) -> Outcome {
         {
             let request = commit_in(&producer, group, topic.name, 0, 5)
                 .with_member_id(text("member"))
-                .with_generation_id(joined.member_epoch + distance);
+                .with_generation_id_or_member_epoch(joined.member_epoch + distance);
             ask_commit(context, format!("v{version}:{step}"), &mut connection, version, &request, &[topic])?;
         }
     }

@@ -55,10 +55,9 @@ use kafka_protocol::messages::{
     DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse, ExpireDelegationTokenRequest,
     ExpireDelegationTokenResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, RenewDelegationTokenRequest,
-    RenewDelegationTokenResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
-    UpdateFeaturesResponse,
+    RenewDelegationTokenResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UnregisterControllerRequest,
+    UnregisterControllerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
-use milena_protocol::messages::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 use milena_protocol::principal::Principal;
 use uuid::Uuid;
 

@@ -5,12 +5,10 @@
 //! Order of checks, as in `QuorumController` and `ClusterControlManager`: the active controller, the level, the id.
 
 use kafka_protocol::ResponseError;
-use milena_protocol::messages::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
+use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::answer::text;
 use super::{Context, Decision, Response};
-
-const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
 
 pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerRequest) -> Decision {
     let id = request.controller_id;
@@ -19,7 +17,10 @@ pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerReques
     } else if context.controllers.contains(&id) {
         answer(0, "")
     } else {
-        answer(CONTROLLER_ID_NOT_REGISTERED, &format!("Controller ID {id} is not currently registered."))
+        answer(
+            ResponseError::ControllerIdNotRegistered.code(),
+            &format!("Controller ID {id} is not currently registered."),
+        )
     };
     Decision { records: Vec::new(), response: Response::UnregisterController(response) }
 }
@@ -34,5 +35,5 @@ pub fn refuse_unregistration(id: i32, active_controller: Option<i32>) -> Unregis
 }
 
 fn answer(error_code: i16, message: &str) -> UnregisterControllerResponse {
-    UnregisterControllerResponse { throttle_time_ms: 0, error_code, error_message: Some(text(message)) }
+    UnregisterControllerResponse::default().with_error_code(error_code).with_error_message(Some(text(message)))
 }

@@ -1,13 +1,12 @@
 //! Feature levels. The texts are those of a running Kafka 4.4.0.
 
-use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
+use kafka_protocol::messages::{UnregisterControllerRequest, UpdateFeaturesRequest};
 use milena_metadata::decide::{ControllerVersions, common_levels, formatted_records};
 use milena_metadata::image::{METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION};
 use milena_metadata::record::FeatureLevelRecord;
 use milena_metadata::{Context, MetadataImage, Operation, Record, Response, decide};
-use milena_protocol::messages::unregister_controller::UnregisterControllerRequest;
 
 use crate::support::{Cluster, text};
 
@@ -238,7 +237,7 @@ fn another_controller_is_unregistered_from_level_33_on() {
     for (level, controller_id, error_code) in [(33, 2, 0), (33, 9, 136), (33, 1, 42), (32, 1, 42), (32, 2, 35)] {
         let cluster = formatted(&[(METADATA_VERSION, level)]);
         let context = Context { controllers: &[1, 2], ..cluster.context() };
-        let request = UnregisterControllerRequest { controller_id };
+        let request = UnregisterControllerRequest::default().with_controller_id(controller_id);
         let decision = decide(&context, Operation::UnregisterController { version: 0, request });
         let Response::UnregisterController(response) = decision.response else { panic!("another answer") };
         assert_eq!(response.error_code, error_code, "controller {controller_id} at level {level}");

@@ -216,7 +216,7 @@ impl Client {
     /// # Errors
     /// The node cannot be reached, does not answer in `request.timeout.ms` or does not serve the request.
     pub async fn ask<R: Request>(&mut self, to: To, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
-        let (address, version) = self.choose(to, R::KEY, R::VERSIONS.min..=R::VERSIONS.max).await?;
+        let (address, version) = self.choose(to, R::KEY, R::VERSIONS.min..=kafka::highest_version::<R>()).await?;
         let mut body = Vec::new();
         request(version)
             .encode(&mut body, version)

@@ -14,16 +14,19 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
+use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
+    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use milena_protocol::messages::streams_group::{
     DescribedGroup as DescribedStreamsGroup, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
-use milena_protocol::messages::txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
@@ -227,4 +230,20 @@ pub struct Initialization {
     pub state_epoch: i32,
     /// The start offset of each partition. -1 leaves it to `share.auto.offset.reset`.
     pub start_offsets: BTreeMap<(Uuid, i32), Offset>,
+}
+
+/// The response to a TxnOffsetCommit with this code for every partition.
+pub fn transactional_response(request: &TxnOffsetCommitRequest, error_code: i16) -> TxnOffsetCommitResponse {
+    let topics = request.topics.iter().map(|topic| transactional_topic(topic, error_code));
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
+}
+
+/// One topic of such a response.
+pub fn transactional_topic(topic: &TxnOffsetCommitRequestTopic, error_code: i16) -> TxnOffsetCommitResponseTopic {
+    let row = TxnOffsetCommitResponsePartition::default().with_error_code(error_code);
+    let rows = topic.partitions.iter().map(|asked| row.clone().with_partition_index(asked.partition_index));
+    TxnOffsetCommitResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
+        .with_partitions(rows.collect())
 }

@@ -5,16 +5,15 @@
 
 use std::cmp::Ordering;
 
-use kafka_protocol::ResponseError;
-use milena_protocol::Offset;
-use milena_protocol::messages::share_state::WritePartition;
-
 use super::batches::combine;
 use super::record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
 use super::{
-    At, SharePartitionKey, ShareStateShard, State, StateError, StateReply, StateRequest, StateSummary, updated, weight,
+    At, SharePartitionKey, ShareStateShard, State, StateError, StateReply, StateRequest, StateSummary, StateWrite,
+    updated, weight,
 };
 use crate::weight::fits;
+use kafka_protocol::ResponseError;
+use milena_protocol::Offset;
 
 /// Maximum batches of a state. Its snapshot then fits the default `message.max.bytes`.
 pub(super) const BATCHES_MAX: usize = 40_000;
@@ -106,7 +105,7 @@ fn write(
     at: At<'_>,
     key: SharePartitionKey,
     state: &State,
-    request: &WritePartition,
+    request: &StateWrite,
 ) -> Result<ShareStateRecord, StateError> {
     let value = &state.value;
     if request.leader_epoch < state.leader_fence {

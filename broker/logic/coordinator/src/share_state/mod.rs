@@ -30,7 +30,7 @@ use record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
 use resets::Resets;
 
 pub use key::SharePartitionKey;
-pub use request::{StateError, StateReply, StateRequest, StateSummary, StoredState};
+pub use request::{StateError, StateReply, StateRequest, StateSummary, StateWrite, StoredState};
 
 /// Maximum snapshots in one step of a sweep. Requests have their turn between the steps.
 const SNAPSHOTS_AT_ONCE: usize = 50;

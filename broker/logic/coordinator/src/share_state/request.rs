@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_protocol::Offset;
-use milena_protocol::messages::share_state::{StateBatch, WritePartition};
+use milena_protocol::messages::share_state::StateBatch;
 
 /// A request about one share-partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,11 +22,26 @@ pub enum StateRequest {
         leader_epoch: i32,
     },
     /// Adds to the state.
-    Write(WritePartition),
+    Write(StateWrite),
     /// Reads the state without its batches.
     Summary,
     /// Deletes the state.
     Delete,
+}
+
+/// What a partition's leader adds to the state of a share-partition.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StateWrite {
+    /// The epoch of the state that the leader has read.
+    pub state_epoch: i32,
+    /// The leader epoch of the partition.
+    pub leader_epoch: i32,
+    /// With -1 the start offset stays.
+    pub start_offset: Offset,
+    /// The number of finished records from the start offset on, or -1.
+    pub delivery_complete_count: i32,
+    /// The ranges whose state has changed.
+    pub state_batches: Vec<StateBatch>,
 }
 
 /// The answer to a [`StateRequest`]. Only a read and a summary fill it.

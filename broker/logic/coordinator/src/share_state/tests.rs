@@ -3,7 +3,6 @@
 use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, FencedStateEpoch, InvalidRequest};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::record::{PartitionRecord, Record, TopicRecord};
-use milena_protocol::messages::share_state::WritePartition;
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -61,7 +60,13 @@ fn read(leader_epoch: i32) -> StateRequest {
 
 fn write((state_epoch, leader_epoch): (i32, i32), start_offset: Offset, batches: &[StateBatch]) -> StateRequest {
     let state_batches = batches.to_vec();
-    StateRequest::Write(WritePartition { state_epoch, leader_epoch, start_offset, state_batches, ..Default::default() })
+    StateRequest::Write(StateWrite {
+        state_epoch,
+        leader_epoch,
+        start_offset,
+        state_batches,
+        delivery_complete_count: -1,
+    })
 }
 
 fn ask(states: &mut States, partition: i32, request: StateRequest) -> Result<StateReply, ResponseError> {
@@ -173,8 +178,14 @@ fn the_count_of_finished_records_falls_only_when_the_start_offset_rises() {
     let mut states = states();
     ask(&mut states, 0, initialize(0, 0)).unwrap();
     for (start_offset, delivery_complete_count, expected) in [(5, 3, 3), (5, 2, 3), (4, 9, 3), (-1, 9, 3), (6, 1, 1)] {
-        let write = WritePartition { start_offset, delivery_complete_count, ..Default::default() };
-        ask(&mut states, 0, StateRequest::Write(WritePartition { state_epoch: 0, leader_epoch: 0, ..write })).unwrap();
+        let write = StateWrite {
+            state_epoch: 0,
+            leader_epoch: 0,
+            start_offset,
+            delivery_complete_count,
+            state_batches: Vec::new(),
+        };
+        ask(&mut states, 0, StateRequest::Write(write)).unwrap();
         assert_eq!(ask(&mut states, 0, StateRequest::Summary).unwrap().summary.delivery_complete_count, expected);
     }
 }

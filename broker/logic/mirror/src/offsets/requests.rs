@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{GroupId, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse};
-use kafka_protocol::protocol::StrBytes;
-use milena_protocol::messages::share_offsets::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestedGroup,
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupId, MetadataResponse, OffsetFetchRequest,
+    OffsetFetchResponse, describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
 };
+use kafka_protocol::protocol::StrBytes;
 use milena_protocol::types::NO_LEADER_EPOCH;
 use uuid::Uuid;
 
@@ -121,18 +121,27 @@ pub fn committed(groups: &[Arc<str>], version: i16, response: &OffsetFetchRespon
 
 /// Asks for all start offsets of the share groups.
 pub fn start_offsets_request(groups: &[Arc<str>]) -> DescribeShareGroupOffsetsRequest {
-    let groups = groups.iter().map(|name| RequestedGroup { group_id: Arc::clone(name), topics: None });
-    DescribeShareGroupOffsetsRequest { groups: groups.collect() }
+    let groups = groups
+        .iter()
+        .map(|name| RequestedGroup::default().with_group_id(GroupId(name.to_string().into())).with_topics(None));
+    DescribeShareGroupOffsetsRequest::default().with_groups(groups.collect())
 }
 
 /// The answer for each share group.
 pub fn start_offsets(groups: &[Arc<str>], response: &DescribeShareGroupOffsetsResponse, find: Find<'_>) -> Vec<Answer> {
-    let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (&*group.group_id, group)).collect();
+    let answered: BTreeMap<&str, _> = response.groups.iter().map(|group| (group.group_id.as_str(), group)).collect();
     let answer = |name: &Arc<str>| -> Answer {
         let group = answered.get(&**name).ok_or(ResponseError::UnknownServerError)?;
         let rows = group.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |row| {
-                (&*topic.topic_name, row.partition_index, row.error_code, row.start_offset, NO_LEADER_EPOCH, None)
+                (
+                    topic.topic_name.as_str(),
+                    row.partition_index,
+                    row.error_code,
+                    row.start_offset,
+                    NO_LEADER_EPOCH,
+                    None,
+                )
             })
         });
         offsets(group.error_code, rows, find)

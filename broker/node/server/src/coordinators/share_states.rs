@@ -11,11 +11,10 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use milena_controller::Controller;
 use milena_coordinator::share_state::{
-    SharePartitionKey, ShareStateShard, StateError, StateReply, StateRequest, StateSummary, StoredState,
+    SharePartitionKey, ShareStateShard, StateError, StateReply, StateRequest, StateSummary, StateWrite, StoredState,
 };
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_protocol::Offset;
-use milena_protocol::messages::share_state::WritePartition;
 use milena_replica::brokers::Brokers;
 use milena_replica::replica::Replicas;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -101,8 +100,8 @@ impl ShareStates {
     }
 
     /// Adds to the state. A finished record stays finished, and the start offset does not fall.
-    pub async fn write(self: &Arc<Self>, key: &SharePartitionKey, write: WritePartition) -> Result<(), StateError> {
-        self.ask(key, StateRequest::Write(WritePartition { partition: key.partition, ..write })).await.map(drop)
+    pub async fn write(self: &Arc<Self>, key: &SharePartitionKey, write: StateWrite) -> Result<(), StateError> {
+        self.ask(key, StateRequest::Write(write)).await.map(drop)
     }
 
     /// Reads the state without its batches. A former coordinator may answer this.

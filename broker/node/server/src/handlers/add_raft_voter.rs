@@ -3,8 +3,8 @@
 //! Versions 0-1 (KIP-853): v1 says whether the answer must wait until the change is committed. It always does here.
 //! Source: `KafkaRaftClient.handleAddVoterRequest`.
 
+use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, add_raft_voter_request::Listener};
 use milena_controller::{Endpoint, Endpoints, NodeId, VoterChange, VoterRequest};
-use milena_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse, Listener};
 
 use super::context::Context;
 use super::support::permission::OnCluster;
@@ -28,5 +28,5 @@ pub(super) async fn handle(
         change: VoterChange::Add(Endpoints(request.listeners.into_iter().map(endpoint).collect())),
     };
     let (error_code, error_message) = voters::change(context, request, patience, alter).await;
-    AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
+    AddRaftVoterResponse::default().with_error_code(error_code).with_error_message(error_message)
 }

@@ -8,36 +8,26 @@
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::Encodable;
 
 use milena_metadata::image::{KRAFT_VERSION, SUPPORTED_FEATURES};
-use milena_protocol::messages::api_versions::{ApiVersionsRequest, response_version};
+use milena_protocol::messages::api_versions::{is_misrouted, is_valid};
 use milena_replica::brokers::SOFTWARE_NAME;
 
-use super::context::{Context, EndpointType, Head};
+use super::context::{Context, EndpointType};
 use super::support::outcome::HasOutcome as _;
 use super::support::served_on::served_on;
 use super::support::wire::text;
-use super::{APIS, Reply, encode, finish, undecodable};
+use super::{APIS, Reply, finish};
 
-pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
-    match ApiVersionsRequest::from_body(&body.freeze(), context.version) {
-        Ok(request) => {
-            let head = Head { version: response_version(context.version), ..context.head() };
-            encode(head, &respond(context, &request))
-        }
-        Err(error) => undecodable(context, &error),
-    }
-}
-
-fn respond(context: &Context<'_>, request: &ApiVersionsRequest) -> ApiVersionsResponse {
-    if !request.is_valid(context.version) {
+pub(super) fn handle(context: &Context<'_>, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    if !is_valid(&request, context.version) {
         return ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
     }
     // As in Kafka, only a broker checks, and only after the login. Clients ask again then.
     let is_checked = context.connection.endpoint_type == EndpointType::Broker && !context.is_before_login();
-    if is_checked && request.is_misrouted(&context.node.cluster_id, context.node.id) {
+    if is_checked && is_misrouted(&request, &context.node.cluster_id, context.node.id) {
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
     }
     if request.cluster_id.is_some() && request.client_software_name.as_str() == SOFTWARE_NAME {

@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
+};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
-use milena_protocol::messages::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::context::Context;
 use super::support::permission::OnGroup;
@@ -35,9 +37,11 @@ pub(super) async fn handle(
     let mut results = Vec::with_capacity(asked_for.len());
     for (group, reply) in asked_for {
         let error_code = finish(context, &group, reply).await.map_or_else(|error| error.code(), |()| 0);
-        results.push(DeletableGroupResult { group_id: group, error_code, error_message: None });
+        results.push(
+            DeletableGroupResult::default().with_group_id(group).with_error_code(error_code).with_error_message(None),
+        );
     }
-    Answer::Now(DeleteGroupsResponse { throttle_time_ms: 0, results })
+    Answer::Now(DeleteGroupsResponse::default().with_results(results))
 }
 
 async fn ask(context: &Context<'_>, group: &str) -> Answer<Result<GroupReply, ResponseError>> {

@@ -6,20 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use kafka_protocol::ResponseError;
-use kafka_protocol::protocol::Decodable as _;
-use milena_protocol::messages::describe_log_dirs::{
-    DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
-    DescribeLogDirsTopic,
+use kafka_protocol::messages::{
+    DescribeLogDirsRequest, DescribeLogDirsResponse,
+    describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic},
 };
 use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::Partition;
 
 use super::context::Context;
 use super::support::permission::OnCluster;
-use super::support::wire::text;
-use super::{Reply, answer};
+use super::support::wire::{text, topic_name};
 
 /// A replica, with its topic.
 type Row = (Arc<str>, DescribeLogDirsPartition);
@@ -27,16 +24,13 @@ type Row = (Arc<str>, DescribeLogDirsPartition);
 /// First version that tells the size of the disk.
 const SPACE: i16 = 4;
 
-pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster) -> Reply {
-    // v0 is v1 on the wire, so it is read without a rewritten copy.
-    let request = match DescribeLogDirsRequest::decode(&mut body.freeze(), context.version) {
-        Ok(request) => request,
-        Err(error) => return Reply::Close(error.to_string()),
-    };
-    let reply =
-        |error_code, results| answer(context, &DescribeLogDirsResponse { throttle_time_ms: 0, error_code, results });
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: DescribeLogDirsRequest,
+    describe: OnCluster,
+) -> DescribeLogDirsResponse {
     if let Err(error) = describe.check(context) {
-        return reply(error.code(), Vec::new());
+        return DescribeLogDirsResponse::default().with_error_code(error.code());
     }
     let replicas = &context.node.replicas;
     let wanted = wanted(&request);
@@ -50,11 +44,9 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster)
     let rows = rows(replicas, is_wanted);
     let mut log_dirs = Vec::new();
     for (index, directory) in replicas.directories().iter().enumerate() {
-        let mut result = DescribeLogDirsResult {
-            log_dir: text(&directory.path.to_string_lossy()),
-            is_cordoned: directory.is_cordoned(),
-            ..Default::default()
-        };
+        let mut result = DescribeLogDirsResult::default()
+            .with_log_dir(text(&directory.path.to_string_lossy()))
+            .with_is_cordoned(directory.is_cordoned());
         if directory.health.is_offline() {
             result.error_code = ResponseError::KafkaStorageError.code();
         } else {
@@ -66,7 +58,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster)
         }
         log_dirs.push(result);
     }
-    reply(0, log_dirs)
+    DescribeLogDirsResponse::default().with_results(log_dirs)
 }
 
 /// By topic: a name is kept once, however many partitions it has.
@@ -83,8 +75,11 @@ fn rows(replicas: &Replicas, is_wanted: impl Fn(&Partition) -> bool) -> BTreeMap
     let mut rows: BTreeMap<usize, Vec<Row>> = BTreeMap::new();
     let mut add = |log_dir: usize, partition: &Partition, partition_size: i64, offset_lag: i64, is_future_key: bool| {
         let name = &partition.topic_partition;
-        let row =
-            DescribeLogDirsPartition { partition_index: name.partition, partition_size, offset_lag, is_future_key };
+        let row = DescribeLogDirsPartition::default()
+            .with_partition_index(name.partition)
+            .with_partition_size(partition_size)
+            .with_offset_lag(offset_lag)
+            .with_is_future_key(is_future_key);
         rows.entry(log_dir).or_default().push((Arc::clone(&name.topic), row));
     };
     let mut moves = replicas.moves().all();
@@ -109,5 +104,8 @@ fn topics<'a>(rows: impl Iterator<Item = &'a Row>) -> Vec<DescribeLogDirsTopic> 
     for (topic, row) in rows {
         topics.entry(topic).or_default().push(row.clone());
     }
-    topics.into_iter().map(|(name, rows)| DescribeLogDirsTopic { name: text(name), partitions: rows }).collect()
+    topics
+        .into_iter()
+        .map(|(name, rows)| DescribeLogDirsTopic::default().with_name(topic_name(name)).with_partitions(rows))
+        .collect()
 }

@@ -9,14 +9,22 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    describe_share_group_offsets_request::{
+        DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
+        DescribeShareGroupOffsetsRequestTopic as RequestedTopic,
+    },
+    describe_share_group_offsets_response::{
+        DescribeShareGroupOffsetsResponseGroup as DescribedGroup,
+        DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
+        DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
+    },
+};
 use milena_coordinator::group::request::{ShareStateRequest, ShareStateStep};
 use milena_coordinator::share_state::{SharePartitionKey, StateSummary};
 use milena_metadata::image::MetadataImage;
 use milena_protocol::Offset;
-use milena_protocol::messages::share_offsets::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, DescribedGroup, DescribedPartition,
-    DescribedTopic, RequestedGroup, RequestedTopic,
-};
 use uuid::Uuid;
 
 use super::context::Context;
@@ -24,6 +32,7 @@ use super::support::ask_coordinator::side_by_side;
 use super::support::errors::default_message;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
+use super::support::wire::{self, text};
 use crate::node::Node;
 
 /// A start offset, a count or a lag that is not known.
@@ -36,10 +45,11 @@ pub(super) async fn handle(
     describe_topic: OnTopic,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut named = TwiceAtMost::new();
-    request.groups.retain(|group| named.lets_pass(Arc::clone(&group.group_id)));
+    request.groups.retain(|group| named.lets_pass(group.group_id.clone()));
 
     let mut groups = Vec::with_capacity(request.groups.len());
-    for RequestedGroup { group_id, topics } in request.groups {
+    for RequestedGroup { group_id, topics, .. } in request.groups {
+        let name: Arc<str> = group_id.as_str().into();
         let allowed = context.node.check_share_groups().and_then(|()| describe_group.check(context, &group_id));
         let topics = match (allowed, topics) {
             (Err(error), _) => Err((error, None)),
@@ -49,19 +59,17 @@ pub(super) async fn handle(
                 Err((ResponseError::UnknownServerError, default_message(ResponseError::UnknownServerError)))
             }
             (Ok(()), Some(topics)) => Ok(topics),
-            (Ok(()), None) => {
-                all_topics(context, &group_id, describe_topic).await.map_err(|it| (it, default_message(it)))
-            }
+            (Ok(()), None) => all_topics(context, &name, describe_topic).await.map_err(|it| (it, default_message(it))),
         };
-        let group = DescribedGroup { group_id, ..DescribedGroup::default() };
+        let group = DescribedGroup::default().with_group_id(group_id);
         groups.push(match topics {
-            Ok(topics) => {
-                DescribedGroup { topics: describe(context, &group.group_id, topics, describe_topic).await, ..group }
+            Ok(topics) => group.with_topics(describe(context, &name, topics, describe_topic).await),
+            Err((error, error_message)) => {
+                group.with_error_code(error.code()).with_error_message(error_message.as_deref().map(text))
             }
-            Err((error, error_message)) => DescribedGroup { error_code: error.code(), error_message, ..group },
         });
     }
-    DescribeShareGroupOffsetsResponse { throttle_time_ms: 0, groups }
+    DescribeShareGroupOffsetsResponse::default().with_groups(groups)
 }
 
 /// Whether Kafka's client of the share coordinator refuses to ask for this topic. Then the whole group fails.
@@ -85,10 +93,11 @@ async fn all_topics(
     let image = context.node.image();
     let topics = partitions.chunk_by(|one, other| one.0 == other.0).filter_map(|partitions| {
         let topic = image.topics.by_id(partitions[0].0).filter(|topic| describe.allows(context, &topic.name))?;
-        Some(RequestedTopic {
-            topic_name: Arc::clone(&topic.name),
-            partitions: partitions.iter().map(|it| it.1).collect(),
-        })
+        Some(
+            RequestedTopic::default()
+                .with_topic_name(wire::topic_name(&topic.name))
+                .with_partitions(partitions.iter().map(|it| it.1).collect()),
+        )
     });
     Ok(topics.collect())
 }
@@ -102,14 +111,16 @@ async fn describe(
 ) -> Vec<DescribedTopic> {
     let image = context.node.image();
     let mut described = Vec::with_capacity(topics.len());
-    for RequestedTopic { topic_name, partitions } in topics {
+    for RequestedTopic { topic_name, partitions, .. } in topics {
         let denial = describe.check(context, &topic_name).err();
         let topic_id = image.topics.by_name(&topic_name).filter(|_| denial.is_none()).map(|topic| topic.id);
-        let blank = DescribedPartition { start_offset: UNKNOWN, ..denial.map(failed).unwrap_or_default() };
+        let blank = denial.map(failed).unwrap_or_default().with_start_offset(UNKNOWN);
         let partitions =
-            partitions.into_iter().map(|partition_index| DescribedPartition { partition_index, ..blank.clone() });
-        let topic =
-            DescribedTopic { topic_name, topic_id: topic_id.unwrap_or_default(), partitions: partitions.collect() };
+            partitions.into_iter().map(|partition_index| blank.clone().with_partition_index(partition_index));
+        let topic = DescribedTopic::default()
+            .with_topic_name(topic_name)
+            .with_topic_id(topic_id.unwrap_or_default())
+            .with_partitions(partitions.collect());
         described.push(((denial.is_some(), topic_id.is_none()), topic));
     }
     described.sort_by_key(|(order, _)| *order);
@@ -132,7 +143,7 @@ async fn describe(
                     row.lag =
                         end.saturating_sub(summary.start_offset).saturating_sub(summary.delivery_complete_count.into());
                 }
-                Some(Err(error)) => *row = DescribedPartition { partition_index: partition.1, ..failed(*error) },
+                Some(Err(error)) => *row = failed(*error).with_partition_index(partition.1),
                 None => {}
             }
         }
@@ -142,7 +153,7 @@ async fn describe(
 
 fn failed(error: ResponseError) -> DescribedPartition {
     let error_message = default_message(error);
-    DescribedPartition { error_code: error.code(), error_message, ..DescribedPartition::default() }
+    DescribedPartition::default().with_error_code(error.code()).with_error_message(error_message.as_deref().map(text))
 }
 
 /// As in Kafka, a partition whose summary cannot be read looks like one without state.

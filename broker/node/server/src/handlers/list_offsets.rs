@@ -47,8 +47,6 @@ const DEBUGGING: i32 = -2;
 const LEADER_EPOCH: i16 = 4;
 /// Older clients know LEADER_NOT_AVAILABLE instead.
 const OFFSET_NOT_AVAILABLE: i16 = 5;
-/// v11 is v10 on the wire, which is the last version that the `kafka-protocol` crate has.
-const WIRE_MAX: i16 = 10;
 
 /// Timestamp, offset, leader epoch: what a time comes to. -1 where there is none.
 struct Found {
@@ -63,8 +61,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     if context.version == 0 {
         return Box::pin(v0::handle(context, body, describe)).await;
     }
-    let wire_version = context.version.min(WIRE_MAX);
-    let request = match ListOffsetsRequest::decode(&mut body.freeze(), wire_version) {
+    let request = match ListOffsetsRequest::decode(&mut body.freeze(), context.version) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
@@ -107,7 +104,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     }
 
     let response = ListOffsetsResponse::default().with_topics(topics);
-    encode_with(context.head(), 64, response.outcome(), |frame| response.encode(frame, wire_version))
+    encode_with(context.head(), 64, response.outcome(), |frame| response.encode(frame, context.version))
 }
 
 /// The partitions of a request whose end this broker may not know.

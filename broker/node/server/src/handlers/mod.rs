@@ -202,7 +202,7 @@ apis! {
     Metadata 0..=13 => metadata (message async) [Describe OnTopic, Create OnCluster, Create OnTopic, Describe OnCluster];
     FindCoordinator 0..=6 => find_coordinator (message async) [Describe OnGroup, Describe OnTransactionalId, ClusterAction OnCluster];
     OffsetCommit 0..=10 => offset_commit (raw async) [Read OnGroup, Read OnTopic];
-    OffsetFetch 0..=10 => offset_fetch (raw async) [Describe OnGroup, Describe OnTopic];
+    OffsetFetch 0..=10 => offset_fetch (message later) [Describe OnGroup, Describe OnTopic];
     JoinGroup 0..=9 => join_group (message later) [Read OnGroup];
     Heartbeat 0..=4 => heartbeat (message later) [Read OnGroup];
     LeaveGroup 0..=5 => leave_group (message later) [Read OnGroup];
@@ -210,7 +210,7 @@ apis! {
     DescribeGroups 0..=6 => describe_groups (message later) [Describe OnGroup];
     ListGroups 0..=5 => list_groups (message later) [Describe OnCluster, Describe OnGroup];
     SaslHandshake 0..=1 => sasl_handshake (message) [];
-    ApiVersions 0..=5 => api_versions (raw) [];
+    ApiVersions 0..=5 => api_versions (message) [];
     CreateTopics 0..=7 => create_topics (message async) [Create OnCluster, Create OnTopic, DescribeConfigs OnTopic];
     DeleteTopics 0..=6 => delete_topics (message async) [Delete OnCluster, Describe OnTopic, Delete OnTopic];
     DeleteRecords 0..=2 => delete_records (message async) [Delete OnTopic];
@@ -227,7 +227,7 @@ apis! {
     DescribeConfigs 0..=4 => describe_configs (message) [DescribeConfigs OnTopic, DescribeConfigs OnGroup, DescribeConfigs OnCluster];
     AlterConfigs 0..=2 => alter_configs (message async) [AlterConfigs OnTopic, AlterConfigs OnGroup, AlterConfigs OnCluster];
     AlterReplicaLogDirs 0..=2 => alter_replica_log_dirs (message) [Alter OnCluster];
-    DescribeLogDirs 0..=5 => describe_log_dirs (raw) [Describe OnCluster];
+    DescribeLogDirs 0..=5 => describe_log_dirs (message) [Describe OnCluster];
     SaslAuthenticate 0..=2 => sasl_authenticate (message) [];
     CreatePartitions 0..=3 => create_partitions (message async) [Alter OnTopic];
     CreateDelegationToken 0..=3 => create_delegation_token (message async) [CreateTokens OnUser];

@@ -13,7 +13,6 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_metadata::image::MetadataImage;
 use milena_protocol::Timestamp;
 use milena_protocol::legacy::offset_commit;
-use milena_protocol::messages;
 use uuid::Uuid;
 
 use super::context::Context;
@@ -38,12 +37,10 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: On
 
 /// v1 alone says of each offset when it was committed.
 fn decode(context: &Context<'_>, body: BytesMut) -> Result<(OffsetCommitRequest, Vec<Timestamp>), Reply> {
-    let refuse = |error: &dyn std::fmt::Display| undecodable(context, error);
     if context.version <= COMMIT_TIMESTAMPS {
-        return offset_commit::decode_request(&body, context.version).map_err(|error| refuse(&error));
+        return offset_commit::decode_request(&body, context.version).map_err(|error| undecodable(context, &error));
     }
-    let request = messages::offset_commit::decode_request(&mut body.freeze(), context.version);
-    request.map(|request| (request, Vec::new())).map_err(|error| refuse(&error))
+    super::decode(context, body).map(|request| (request, Vec::new()))
 }
 
 async fn commit(

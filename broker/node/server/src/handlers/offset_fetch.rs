@@ -4,7 +4,6 @@
 //! v8 many groups (KIP-709), v9 member epoch (KIP-848), v10 topic ids. To the coordinator every version looks like v8 and later.
 //! Source: `KafkaApis.handleOffsetFetchRequest`, `OffsetFetchResponse.Builder`.
 
-use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::{
@@ -15,7 +14,6 @@ use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicNam
 use kafka_protocol::protocol::StrBytes;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_metadata::image::MetadataImage;
-use milena_protocol::messages;
 use uuid::Uuid;
 
 use super::context::Context;
@@ -24,7 +22,6 @@ use super::support::librdkafka;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::repeated_names::TwiceAtMost;
 use super::support::wire::topic_name;
-use super::{Reply, answer_later, at_floor};
 use crate::coordinators::Answer;
 
 /// First version with an error for the whole group, and with null for all topics.
@@ -34,23 +31,6 @@ const MANY_GROUPS: i16 = 8;
 const TOPIC_IDS: i16 = 10;
 
 pub(super) async fn handle(
-    context: &Context<'_>,
-    body: BytesMut,
-    describe_group: OnGroup,
-    describe_topic: OnTopic,
-) -> Reply {
-    let decoded = at_floor(context, body).and_then(|(mut body, version)| {
-        messages::offset_fetch::decode_request(&mut body, version).map_err(|error| Reply::Close(error.to_string()))
-    });
-    match decoded {
-        Ok(request) => {
-            answer_later(context, Box::pin(fetch_all(context, request, describe_group, describe_topic)).await)
-        }
-        Err(reply) => reply,
-    }
-}
-
-async fn fetch_all(
     context: &Context<'_>,
     request: OffsetFetchRequest,
     describe_group: OnGroup,

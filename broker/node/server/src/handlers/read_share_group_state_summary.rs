@@ -2,11 +2,10 @@
 //!
 //! Versions 0-1 (KIP-932): v1 counts the finished records (KIP-1226). Source: `KafkaApis.handleReadShareGroupStateSummaryRequest`.
 
-use milena_coordinator::share_state::{StateRequest, StateSummary};
-use milena_protocol::messages::share_state::{
-    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, SummarizedPartition, SummarizedTopic,
-    SummaryTopic,
-};
+use kafka_protocol::messages::read_share_group_state_summary_request::ReadStateSummaryData;
+use kafka_protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
+use kafka_protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
+use milena_coordinator::share_state::StateRequest;
 
 use super::context::Context;
 use super::support::permission::OnCluster;
@@ -17,27 +16,26 @@ pub(super) async fn handle(
     request: ReadShareGroupStateSummaryRequest,
     cluster_action: OnCluster,
 ) -> ReadShareGroupStateSummaryResponse {
-    let asked = |topic: SummaryTopic| {
+    let asked = |topic: ReadStateSummaryData| {
         (topic.topic_id, topic.partitions.iter().map(|row| (row.partition, StateRequest::Summary)).collect())
     };
     let topics = request.topics.into_iter().map(asked).collect();
     let answers = ask_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
 
-    let results = answers
-        .into_iter()
-        .map(|(topic_id, rows)| SummarizedTopic { topic_id, partitions: rows.into_iter().map(result).collect() });
-    ReadShareGroupStateSummaryResponse { results: results.collect() }
+    let results = answers.into_iter().map(|(topic_id, rows)| {
+        ReadStateSummaryResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    });
+    ReadShareGroupStateSummaryResponse::default().with_results(results.collect())
 }
 
-fn result(Row { partition, error_code, error_message, reply }: Row) -> SummarizedPartition {
-    let StateSummary { state_epoch, leader_epoch, start_offset, delivery_complete_count } = reply.summary;
-    SummarizedPartition {
-        partition,
-        error_code,
-        error_message,
-        state_epoch,
-        leader_epoch,
-        start_offset,
-        delivery_complete_count,
-    }
+fn result(row: &Row) -> PartitionResult {
+    let summary = row.reply.summary;
+    PartitionResult::default()
+        .with_partition(row.partition)
+        .with_error_code(row.error_code)
+        .with_error_message(row.message())
+        .with_state_epoch(summary.state_epoch)
+        .with_leader_epoch(summary.leader_epoch)
+        .with_start_offset(summary.start_offset)
+        .with_delivery_complete_count(summary.delivery_complete_count)
 }

@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, txn_offset_commit_request::TxnOffsetCommitRequestTopic,
+    txn_offset_commit_response::TxnOffsetCommitResponseTopic,
+};
 use milena_coordinator::ProducerIdAndEpoch;
-use milena_coordinator::group::request::{GroupReply, GroupRequest};
+use milena_coordinator::group::request::{GroupReply, GroupRequest, transactional_response, transactional_topic};
 use milena_coordinator::transaction::request::Partitions;
 use milena_metadata::image::MetadataImage;
-use milena_protocol::messages::txn_offset_commit::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse, TxnOffsetCommitResponseTopic,
-};
 use milena_protocol::types::NO_SEQUENCE;
 use milena_replica::replica::partition::AppendFailure;
 use milena_storage::{AppendOrigin, TransactionalWriter};
@@ -23,7 +24,7 @@ use milena_storage::{AppendOrigin, TransactionalWriter};
 use super::context::Context;
 use super::support::partitions::{allowed_topic, partition_by_name};
 use super::support::permission::{OnGroup, OnTopic, OnTransactionalId};
-use super::support::wire::text;
+use super::support::wire::topic_name;
 use crate::coordinators::{Answer, OFFSETS_TOPIC, TransactionSupport};
 
 /// Clients before this version break on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
@@ -41,7 +42,7 @@ pub(super) async fn handle(
 ) -> Answer<TxnOffsetCommitResponse> {
     let allowed = write.check(context, &request.transactional_id);
     if let Err(error) = allowed.and_then(|()| read_group.check(context, &request.group_id)) {
-        return Answer::Now(request.response(error.code()));
+        return Answer::Now(transactional_response(&request, error.code()));
     }
     let image = context.node.image();
     let refused = take_refused(context, read_topic, &image, &mut request.topics);
@@ -53,20 +54,20 @@ pub(super) async fn handle(
                 row.error_code = ResponseError::CoordinatorNotAvailable.code();
             }
         }
-        TxnOffsetCommitResponse { throttle_time_ms: 0, topics }
+        TxnOffsetCommitResponse::default().with_topics(topics)
     };
     if request.topics.is_empty() {
         return Answer::Now(finish(TxnOffsetCommitResponse::default()));
     }
     if request.group_id.is_empty() {
-        return Answer::Now(finish(request.response(ResponseError::InvalidGroupId.code())));
+        return Answer::Now(finish(transactional_response(&request, ResponseError::InvalidGroupId.code())));
     }
     let origin = match admit(context, &image, &request).await {
         Ok(origin) => origin,
-        Err(error) => return Answer::Now(finish(request.response(error.code()))),
+        Err(error) => return Answer::Now(finish(transactional_response(&request, error.code()))),
     };
 
-    let (group, mut failed) = (request.group_id.clone(), request.response(0));
+    let (group, mut failed) = (request.group_id.clone(), transactional_response(&request, 0));
     let asked = GroupRequest::TxnOffsetCommit { client: context.client(), request };
     let reply = context.node.coordinators.groups.ask_as(&group, asked, origin).await;
     reply.map(move |reply| match reply {
@@ -95,16 +96,19 @@ fn take_refused(
         let found = match allowed_topic(context, read, image, id, &topic.name) {
             Ok(found) => found,
             Err(error) => {
-                refused.push(topic.response(error.code()));
+                refused.push(transactional_topic(topic, error.code()));
                 return false;
             }
         };
-        (topic.name, topic.topic_id) = (text(&found.name), found.id);
+        (topic.name, topic.topic_id) = (topic_name(&found.name), found.id);
         let partitions: Vec<_> =
             topic.partitions.extract_if(.., |row| !found.partitions.contains_key(&row.partition_index)).collect();
         if !partitions.is_empty() {
-            let unknown = TxnOffsetCommitRequestTopic { name: topic.name.clone(), topic_id: found.id, partitions };
-            refused.push(unknown.response(ResponseError::UnknownTopicOrPartition.code()));
+            let unknown = TxnOffsetCommitRequestTopic::default()
+                .with_name(topic.name.clone())
+                .with_topic_id(found.id)
+                .with_partitions(partitions);
+            refused.push(transactional_topic(&unknown, ResponseError::UnknownTopicOrPartition.code()));
         }
         !topic.partitions.is_empty()
     });
@@ -148,7 +152,7 @@ async fn admit(
     };
     let coordinators = &context.node.coordinators;
     let partition = coordinators.groups.partition_of(image, &request.group_id).ok_or(ResponseError::NotCoordinator)?;
-    let producer = ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch };
+    let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
     let writer = TransactionalWriter {
         producer_id: producer.producer_id,
         producer_epoch: producer.producer_epoch,

@@ -1,7 +1,7 @@
 //! UnregisterController (key 94): decided by the controller (`milena_metadata::decide::unregister_controller`). Version 0.
 
+use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 use milena_metadata::decide::refuse_unregistration;
-use milena_protocol::messages::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::context::Context;
 use super::support::permission::OnCluster;
@@ -14,7 +14,7 @@ pub(super) async fn handle(
     alter: OnCluster,
 ) -> UnregisterControllerResponse {
     if let Err((error_code, error_message)) = alter.require(context) {
-        return UnregisterControllerResponse { throttle_time_ms: 0, error_code, error_message };
+        return UnregisterControllerResponse::default().with_error_code(error_code).with_error_message(error_message);
     }
     if !context.node.image().features.unregisters_controllers() {
         // The active controller may run a release that cannot read this request.
@@ -24,6 +24,6 @@ pub(super) async fn handle(
 
     context.node.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
         let error_message = Some(text(&error.to_string()));
-        UnregisterControllerResponse { throttle_time_ms: 0, error_code: error.code(), error_message }
+        UnregisterControllerResponse::default().with_error_code(error.code()).with_error_message(error_message)
     })
 }

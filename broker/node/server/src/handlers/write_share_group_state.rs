@@ -2,10 +2,10 @@
 //!
 //! Versions 0-1 (KIP-932): v1 counts the finished records (KIP-1226). Source: `KafkaApis.handleWriteShareGroupStateRequest`.
 
-use milena_coordinator::share_state::StateRequest;
-use milena_protocol::messages::share_state::{
-    WriteShareGroupStateRequest, WriteShareGroupStateResponse, WriteTopic, WrittenPartition, WrittenTopic,
-};
+use kafka_protocol::messages::write_share_group_state_request::{PartitionData, WriteStateData};
+use kafka_protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
+use kafka_protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
+use milena_coordinator::share_state::{StateRequest, StateWrite};
 
 use super::context::Context;
 use super::support::permission::OnCluster;
@@ -16,18 +16,27 @@ pub(super) async fn handle(
     request: WriteShareGroupStateRequest,
     cluster_action: OnCluster,
 ) -> WriteShareGroupStateResponse {
-    let asked = |topic: WriteTopic| {
-        (topic.topic_id, topic.partitions.into_iter().map(|row| (row.partition, StateRequest::Write(row))).collect())
+    let asked = |topic: WriteStateData| {
+        (topic.topic_id, topic.partitions.into_iter().map(|row| (row.partition, write(row))).collect())
     };
     let topics = request.topics.into_iter().map(asked).collect();
     let answers = ask_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
 
-    let results = answers
-        .into_iter()
-        .map(|(topic_id, rows)| WrittenTopic { topic_id, partitions: rows.into_iter().map(result).collect() });
-    WriteShareGroupStateResponse { results: results.collect() }
+    let results = answers.into_iter().map(|(topic_id, rows)| {
+        WriteStateResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    });
+    WriteShareGroupStateResponse::default().with_results(results.collect())
 }
 
-fn result(Row { partition, error_code, error_message, .. }: Row) -> WrittenPartition {
-    WrittenPartition { partition, error_code, error_message }
+fn write(row: PartitionData) -> StateRequest {
+    let PartitionData { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } = row;
+    let state_batches = row.state_batches.into_iter().map(Into::into).collect();
+    StateRequest::Write(StateWrite { state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches })
+}
+
+fn result(row: &Row) -> PartitionResult {
+    PartitionResult::default()
+        .with_partition(row.partition)
+        .with_error_code(row.error_code)
+        .with_error_message(row.message())
 }

@@ -18,14 +18,13 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 use milena_metadata::mirror::MirrorConfig;
 use milena_mirror::api;
 use milena_net::address::Address;
 use milena_net::kafka::{Connection, RequestError};
 use milena_protocol::api::API_VERSIONS;
-use milena_protocol::messages::api_versions::ApiVersionsRequest;
 use milena_replica::env;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -332,16 +331,14 @@ impl Open {
             return if is_there { Ok(()) } else { Err(SourceError::absent(broker)) };
         }
 
-        let expected = ApiVersionsRequest {
-            client_software_name: StrBytes::from_static_str("milena"),
-            client_software_version: StrBytes::from_static_str(env!("CARGO_PKG_VERSION")),
-            cluster_id: metadata.cluster_id.clone(),
-            node_id: broker,
-        };
-        let body = expected.to_body(IDENTITY_VERSION).map_err(|error| SourceError::of_keys(error.to_string()))?;
-        let answer = self.connection.ask_encoded(API_VERSIONS, IDENTITY_VERSION, &body, self.silence).await;
+        let expected = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str("milena"))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
+            .with_cluster_id(metadata.cluster_id.clone())
+            .with_node_id(broker);
+        let answer = self.connection.ask(&expected, IDENTITY_VERSION, self.silence).await;
         let answer = answer.map_err(|error| self.peer.failed(Step::Request, &error))?;
-        if answer.starts_with(&ResponseError::RebootstrapRequired.code().to_be_bytes()) {
+        if answer.error_code == ResponseError::RebootstrapRequired.code() {
             return Err(self.peer.refused("has another node id: check advertised.listeners of the source"));
         }
         Ok(())

@@ -13,11 +13,10 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use milena_coordinator::share_state::{SharePartitionKey, StoredState};
+use milena_coordinator::share_state::{SharePartitionKey, StateWrite, StoredState};
 use milena_metadata::group_config::OffsetReset;
 use milena_metrics::activity::BlockedLetters;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords};
-use milena_protocol::messages::share_state::WritePartition;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_replica::replica::partition::PartitionError;
 use milena_replica::replica::waiters::FetchWaiters;
@@ -328,15 +327,8 @@ impl SharePartition {
 
             last_sent = start_offset;
             let next = Origin { start_offset, has_batches: !batches.is_empty(), ..confirmed };
-            let (partition, state_epoch, state_batches) = (self.key.partition, confirmed.state_epoch, batches);
-            let write = WritePartition {
-                partition,
-                state_epoch,
-                leader_epoch,
-                start_offset,
-                delivery_complete_count,
-                state_batches,
-            };
+            let (state_epoch, state_batches) = (confirmed.state_epoch, batches);
+            let write = StateWrite { state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches };
             let written = shares.states.write(&self.key, write).await.map_err(for_members);
             let is_refused = self.on_written(&written);
             for confirmation in confirmations {

@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
-use milena_protocol::messages::txn_offset_commit::TxnOffsetCommitRequest;
 use milena_protocol::types::NO_TIMESTAMP;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
@@ -17,7 +16,7 @@ use uuid::Uuid;
 use super::OffsetCommitValue;
 use crate::group::membership::{Committer, MayCommit};
 use crate::group::record::GroupRecord;
-use crate::group::request::GroupReply;
+use crate::group::request::{GroupReply, transactional_response};
 use crate::group::text::kept;
 use crate::group::{At, GroupShard, NO_ROOM};
 use crate::shard::{Client, Outcome, ProducerIdAndEpoch};
@@ -126,7 +125,7 @@ pub(in crate::group) fn commit_in_transaction(
         Ok(offsets) => offsets,
         Err(error) => return refuse(error),
     };
-    let mut response = request.response(0);
+    let mut response = transactional_response(request, 0);
     for (topic, rows) in request.topics.iter().zip(&mut response.topics) {
         offsets.begin_topic(&topic.name, topic.topic_id);
         for (partition, row) in topic.partitions.iter().zip(&mut rows.partitions) {
@@ -141,7 +140,7 @@ pub(in crate::group) fn commit_in_transaction(
     if !shard.offsets.has_room_for(&offsets.records, at.room) {
         return refuse(NO_ROOM);
     }
-    let producer = ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch };
+    let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
     let reply = Outcome::reply(GroupReply::TxnOffsetCommit(response));
     Outcome { records: offsets.records, producer: Some(producer), ..reply }
 }
@@ -152,7 +151,7 @@ fn refused_in_transaction(request: &TxnOffsetCommitRequest, version: i16, error:
         ResponseError::StaleMemberEpoch if version < TRANSACTIONAL_GROUP_ERRORS => ResponseError::IllegalGeneration,
         error => error,
     };
-    Outcome::reply(GroupReply::TxnOffsetCommit(request.response(error.code())))
+    Outcome::reply(GroupReply::TxnOffsetCommit(transactional_response(request, error.code())))
 }
 
 /// A request on its way to records. Names that are known already are shared.

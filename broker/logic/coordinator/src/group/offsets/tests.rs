@@ -4,13 +4,13 @@ mod model;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetDeleteRequest, TopicName};
+use kafka_protocol::messages::{
+    GroupId, OffsetCommitRequest, OffsetDeleteRequest, TopicName, TxnOffsetCommitRequest,
+    txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
+};
 use milena_metadata::Record;
 use milena_metadata::image::{MetadataDelta, MetadataImage};
 use milena_metadata::record::TopicRecord;
-use milena_protocol::messages::txn_offset_commit::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use uuid::Uuid;
 
 use super::super::request::{GroupReply, GroupRequest};
@@ -54,16 +54,18 @@ fn transactional_request(
     partition: i32,
     offset: i64,
 ) -> TxnOffsetCommitRequest {
-    let row =
-        TxnOffsetCommitRequestPartition { partition_index: partition, committed_offset: offset, ..Default::default() };
-    TxnOffsetCommitRequest {
-        group_id: GroupId(wire(group)),
-        producer_id: producer.producer_id,
-        producer_epoch: producer.producer_epoch,
-        generation_id_or_member_epoch: generation,
-        topics: vec![TxnOffsetCommitRequestTopic { name: wire(topic), topic_id: Uuid::nil(), partitions: vec![row] }],
-        ..Default::default()
-    }
+    let row = TxnOffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
+    TxnOffsetCommitRequest::default()
+        .with_group_id(GroupId(wire(group)))
+        .with_producer_id(producer.producer_id.into())
+        .with_producer_epoch(producer.producer_epoch)
+        .with_generation_id_or_member_epoch(generation)
+        .with_topics(vec![
+            TxnOffsetCommitRequestTopic::default()
+                .with_name(TopicName(wire(topic)))
+                .with_topic_id(Uuid::nil())
+                .with_partitions(vec![row]),
+        ])
 }
 
 /// What driving the shard looks like for offsets.

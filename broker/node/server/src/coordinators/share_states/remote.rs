@@ -10,15 +10,15 @@ use futures_util::{StreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-    delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
-    read_share_group_state_request as read, read_share_group_state_response,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest, delete_share_group_state_request as delete,
+    initialize_share_group_state_request as initialize, read_share_group_state_request as read,
+    read_share_group_state_response, read_share_group_state_summary_request as summary,
+    read_share_group_state_summary_response::PartitionResult as SummarizedPartition,
+    write_share_group_state_request as write,
 };
 use kafka_protocol::protocol::{Decodable as _, Request, StrBytes};
 use milena_coordinator::share_state::{SharePartitionKey, StateError, StateReply, StateRequest, StateSummary};
-use milena_protocol::messages::share_state::{
-    ReadShareGroupStateSummaryRequest, StateBatch, SummarizedPartition, SummaryPartition, SummaryTopic,
-    WriteShareGroupStateRequest, WriteTopic,
-};
+use milena_protocol::messages::share_state::StateBatch;
 use milena_replica::brokers::Brokers;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -71,8 +71,8 @@ impl Sender for StateSender {
 struct Requests {
     initialize: Vec<initialize::InitializeStateData>,
     read: Vec<read::ReadStateData>,
-    write: Vec<WriteTopic>,
-    summary: Vec<SummaryTopic>,
+    write: Vec<write::WriteStateData>,
+    summary: Vec<summary::ReadStateSummaryData>,
     delete: Vec<delete::DeleteStateData>,
 }
 
@@ -90,10 +90,20 @@ impl Requests {
                 let row = read::PartitionData::default().with_partition(partition).with_leader_epoch(leader_epoch);
                 self.read.push(read::ReadStateData::default().with_topic_id(topic_id).with_partitions(vec![row]));
             }
-            StateRequest::Write(row) => self.write.push(WriteTopic { topic_id, partitions: vec![row] }),
+            StateRequest::Write(state) => {
+                let row = write::PartitionData::default()
+                    .with_partition(partition)
+                    .with_state_epoch(state.state_epoch)
+                    .with_leader_epoch(state.leader_epoch)
+                    .with_start_offset(state.start_offset)
+                    .with_delivery_complete_count(state.delivery_complete_count)
+                    .with_state_batches(state.state_batches.into_iter().map(Into::into).collect());
+                self.write.push(write::WriteStateData::default().with_topic_id(topic_id).with_partitions(vec![row]));
+            }
             StateRequest::Summary => {
-                let partitions = vec![SummaryPartition { partition, leader_epoch: 0 }];
-                self.summary.push(SummaryTopic { topic_id, partitions });
+                let rows = vec![summary::PartitionData::default().with_partition(partition)];
+                self.summary
+                    .push(summary::ReadStateSummaryData::default().with_topic_id(topic_id).with_partitions(rows));
             }
             StateRequest::Delete => {
                 let rows = vec![delete::PartitionData::default().with_partition(partition)];
@@ -126,7 +136,7 @@ impl StateSender {
             };
         }
 
-        exchange!(WriteShareGroupStateRequest { group_id: Arc::clone(&group), topics: requests.write }, done);
+        exchange!(WriteShareGroupStateRequest::default().with_group_id(group_id()).with_topics(requests.write), done);
         exchange!(ReadShareGroupStateRequest::default().with_group_id(group_id()).with_topics(requests.read), stored);
         exchange!(
             InitializeShareGroupStateRequest::default().with_group_id(group_id()).with_topics(requests.initialize),
@@ -134,7 +144,7 @@ impl StateSender {
         );
         exchange!(DeleteShareGroupStateRequest::default().with_group_id(group_id()).with_topics(requests.delete), done);
         exchange!(
-            ReadShareGroupStateSummaryRequest { group_id: Arc::clone(&group), topics: requests.summary },
+            ReadShareGroupStateSummaryRequest::default().with_group_id(group_id()).with_topics(requests.summary),
             summarized
         );
         answers
@@ -142,7 +152,10 @@ impl StateSender {
 
     async fn ask<R: Request + Send + Sync>(&self, broker: i32, request: R, deadline: Instant) -> Option<R::Response> {
         let asked = async {
-            let (version, mut body) = (R::VERSIONS.max, BytesMut::new());
+            // Every release with share groups serves these versions.
+            let counts_records =
+                [WriteShareGroupStateRequest::KEY, ReadShareGroupStateSummaryRequest::KEY].contains(&R::KEY);
+            let (version, mut body) = (i16::from(counts_records), BytesMut::new());
             request.encode(&mut body, version).map_err(io::Error::other)?;
             let mut answer = self.0.ask_before(Some(deadline), broker, R::KEY, version, &body).await?;
             R::Response::decode(&mut answer, version).map_err(io::Error::other)

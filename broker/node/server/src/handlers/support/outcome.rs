@@ -4,22 +4,13 @@
 
 use milena_protocol::fetch_response::FetchResponse;
 
-/// The messages of the `kafka-protocol` crate, and our own where it lacks a version.
+/// The messages of the `kafka-protocol` crate, and our own in place of some.
 mod messages {
     pub(crate) use kafka_protocol::messages::*;
-    pub(crate) use milena_protocol::messages::add_raft_voter::AddRaftVoterResponse;
-    pub(crate) use milena_protocol::messages::delete_groups::DeleteGroupsResponse;
-    pub(crate) use milena_protocol::messages::describe_log_dirs::DescribeLogDirsResponse;
     pub(crate) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
-    pub(crate) use milena_protocol::messages::share_offsets::DescribeShareGroupOffsetsResponse;
-    pub(crate) use milena_protocol::messages::share_state::{
-        ReadShareGroupStateSummaryResponse, WriteShareGroupStateResponse,
-    };
     pub(crate) use milena_protocol::messages::streams_group::{
         StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateResponse,
     };
-    pub(crate) use milena_protocol::messages::txn_offset_commit::TxnOffsetCommitResponse;
-    pub(crate) use milena_protocol::messages::unregister_controller::UnregisterControllerResponse;
     pub(crate) use milena_protocol::messages::write_txn_markers::WriteTxnMarkersResponse;
 }
 

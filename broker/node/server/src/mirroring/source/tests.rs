@@ -9,7 +9,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
     ApiVersionsResponse, ListGroupsRequest, SaslAuthenticateResponse, SaslHandshakeResponse,
 };
-use kafka_protocol::protocol::Encodable;
+use kafka_protocol::protocol::{Decodable as _, Encodable};
 use milena_config::{ServerConfig, providers};
 use milena_mirror::secrets;
 use milena_net::listener::SocketOptions;
@@ -84,7 +84,8 @@ impl Server {
 
         let encoded = match api_key {
             18 => {
-                let is_misrouted = ApiVersionsRequest::from_body(&body, version).ok()?.is_misrouted("old", 1);
+                let request = ApiVersionsRequest::decode(&mut body.clone(), version).ok()?;
+                let is_misrouted = milena_protocol::messages::api_versions::is_misrouted(&request, "old", 1);
                 let code = if is_misrouted { ResponseError::RebootstrapRequired.code() } else { 0 };
                 let apis = [(if self.is_controller { 55 } else { 3 }, 12), (17, 1), (18, 5), (36, 2)];
                 let apis = apis.map(|(key, max)| ApiVersion::default().with_api_key(key).with_max_version(max));

@@ -1,8 +1,8 @@
 //! Which epochs a member may speak of.
 
-use kafka_protocol::messages::GroupId;
-use milena_protocol::messages::txn_offset_commit::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+use kafka_protocol::messages::{
+    GroupId, TopicName, TxnOffsetCommitRequest,
+    txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
 
 use super::*;
@@ -87,15 +87,18 @@ fn a_transaction_is_told_of_a_stale_epoch_from_version_6_on() {
     consumer.join(&mut groups);
     let topic_id = crate::group::test_support::topic_id("a");
     let partitions = vec![TxnOffsetCommitRequestPartition::default()];
-    let topics = vec![TxnOffsetCommitRequestTopic { name: "a".into(), topic_id, partitions }];
+    let topics = vec![
+        TxnOffsetCommitRequestTopic::default()
+            .with_name(TopicName("a".into()))
+            .with_topic_id(topic_id)
+            .with_partitions(partitions),
+    ];
     for (version, distance, expected) in [(5, -1, 22), (5, 1, 22), (6, -1, 113), (6, 1, 113), (6, 0, 0)] {
-        let request = TxnOffsetCommitRequest {
-            group_id: GroupId("group".into()),
-            member_id: "1".into(),
-            generation_id_or_member_epoch: consumer.epoch + distance,
-            topics: topics.clone(),
-            ..Default::default()
-        };
+        let request = TxnOffsetCommitRequest::default()
+            .with_group_id(GroupId("group".into()))
+            .with_member_id("1".into())
+            .with_generation_id_or_member_epoch(consumer.epoch + distance)
+            .with_topics(topics.clone());
         let reply = groups.call(GroupRequest::TxnOffsetCommit { client: client("client", version), request });
         let GroupReply::TxnOffsetCommit(response) = reply else { panic!("another answer") };
         assert_eq!(response.topics[0].partitions[0].error_code, expected, "v{version}, {distance}");

@@ -7,13 +7,13 @@ mod topologies;
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
+use kafka_protocol::messages::{
+    GroupId, OffsetCommitRequest, TopicName, TxnOffsetCommitRequest,
+    txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
+};
 use milena_protocol::messages::streams_group::{
     Endpoint, KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TopicInfo,
     Topology,
-};
-use milena_protocol::messages::txn_offset_commit::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 
 use super::*;
@@ -143,14 +143,12 @@ fn commit(groups: &mut Groups, member: &str, epoch: i32, index: i32) -> (i16, i1
     let plain =
         groups.call(GroupRequest::OffsetCommit { client: client("client", 9), request, commit_timestamps: Vec::new() });
 
-    let partitions = vec![TxnOffsetCommitRequestPartition { partition_index: index, ..Default::default() }];
-    let request = TxnOffsetCommitRequest {
-        group_id: group,
-        member_id: wire(member),
-        generation_id_or_member_epoch: epoch,
-        topics: vec![TxnOffsetCommitRequestTopic { name: name.0, partitions, ..Default::default() }],
-        ..Default::default()
-    };
+    let partitions = vec![TxnOffsetCommitRequestPartition::default().with_partition_index(index)];
+    let request = TxnOffsetCommitRequest::default()
+        .with_group_id(group)
+        .with_member_id(wire(member))
+        .with_generation_id_or_member_epoch(epoch)
+        .with_topics(vec![TxnOffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions)]);
     let transactional = groups.call(GroupRequest::TxnOffsetCommit { client: client("client", 5), request });
     let producer = crate::ProducerIdAndEpoch { producer_id: 0, producer_epoch: 0 };
     groups.end_transaction(producer, milena_protocol::control_record::TransactionResult::Commit);
