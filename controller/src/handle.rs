@@ -280,11 +280,11 @@ impl Controller {
         Ok(Submitted { response, offset: submitted.offset })
     }
 
-    /// State of the quorum as its leader knows it; as this node does if the leader does not answer until `deadline`.
-    pub async fn describe_quorum(&self, deadline: Instant) -> QuorumStatus {
-        match self.ask_leader(PeerRequest::DescribeQuorum, deadline).await {
-            Ok(PeerAnswer::Quorum(quorum)) => quorum,
-            _ => self.quorum(),
+    /// State of the quorum as its leader knows it. `None` unless a leader with a majority responds until `deadline`.
+    pub async fn describe_quorum(&self, deadline: Instant) -> Option<QuorumStatus> {
+        match tokio::time::timeout_at(deadline, self.ask_leader(PeerRequest::DescribeQuorum, deadline)).await {
+            Ok(Ok(PeerAnswer::Quorum(quorum))) => Some(quorum),
+            _ => None,
         }
     }
 

@@ -53,6 +53,7 @@ impl Leader {
                     called = self.pool.call(leader, request, left + GRACE) => match called {
                         Ok(answer) => Some(answer),
                         Err(LinkError::NotSent(_)) => None,
+                        Err(LinkError::Broken(_)) if matches!(request, Request::DescribeQuorum) => None,
                         Err(LinkError::Broken(_)) => return Err(SubmitError::OutcomeUnknown),
                     },
                     () = self.node.replaced(leader) => None,
@@ -121,9 +122,11 @@ fn next_request(
         return None;
     }
     let known = quorum.voters.iter().find(|voter| voter.node.id == me.id);
+    // After `recover --join`, a founder returns as an observer with the directory of its old voter.
+    let observes = quorum.observers.iter().any(|observer| observer.node == me);
     let (voter, change) = match known {
         // A founder named by `controller.quorum.voters` has no directory in its id.
-        Some(known) if known.node.directory_id.is_nil() || known.node == me => {
+        Some(known) if known.node.directory_id.is_nil() || (known.node == me && !observes) => {
             if known.endpoints == *endpoints {
                 return None;
             }

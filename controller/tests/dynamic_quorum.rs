@@ -154,7 +154,7 @@ async fn wait_for(what: &str, holds: impl AsyncFn() -> bool) {
 
 /// The ids of the voters and of the observers, as the leader says.
 async fn members(through: &Controller) -> (Vec<i32>, Vec<i32>) {
-    let quorum = through.describe_quorum(Instant::now() + ENOUGH).await;
+    let quorum = through.describe_quorum(Instant::now() + ENOUGH).await.unwrap();
     let ids = |replicas: &[milena_controller::QuorumReplica]| replicas.iter().map(|replica| replica.node.id).collect();
     (ids(&quorum.voters), ids(&quorum.observers))
 }
@@ -173,7 +173,7 @@ async fn named_controllers_form_a_quorum_and_a_late_one_gets_its_place() {
     decide(&early[0]).await;
     let late = nodes[2].start().await;
     decide(&late).await;
-    let quorum = late.describe_quorum(Instant::now() + ENOUGH).await;
+    let quorum = late.describe_quorum(Instant::now() + ENOUGH).await.unwrap();
     let voters: Vec<_> = quorum.voters.iter().map(|voter| (voter.node, voter.endpoints.clone())).collect();
     assert_eq!(voters, nodes.iter().map(|node| (node.key(), node.endpoints())).collect::<Vec<_>>());
 
@@ -352,7 +352,7 @@ async fn a_static_quorum_becomes_dynamic_and_stays_so_with_its_old_configuration
     let mut controllers = first_two;
     controllers.push(third);
     wait_for("all know it", async || controllers.iter().all(|controller| controller.kraft_version() == 1)).await;
-    let quorum = controllers[0].describe_quorum(Instant::now() + ENOUGH).await;
+    let quorum = controllers[0].describe_quorum(Instant::now() + ENOUGH).await.unwrap();
     let voters: Vec<_> = quorum.voters.iter().map(|voter| (voter.node, voter.endpoints.clone())).collect();
     assert_eq!(voters, nodes.iter().map(|node| (node.key(), node.endpoints())).collect::<Vec<_>>());
 

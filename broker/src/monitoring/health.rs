@@ -85,7 +85,7 @@ impl Voters {
 pub(super) async fn hear_voters(node: &Node, is_enough: impl Fn(&Voters) -> bool) -> Result<Voters, String> {
     let (give_up, mut asked) = (Instant::now() + VOTER_PATIENCE, None);
     loop {
-        let quorum = node.controller.describe_quorum(Instant::now() + PATIENCE).await;
+        let quorum = node.controller.describe_quorum(Instant::now() + PATIENCE).await.ok_or(NO_LEADER)?;
         let (leader, now) = quorum.leader.zip(leaders_clock(&quorum)).ok_or(NO_LEADER)?;
         let (since, high_watermark) = *asked.get_or_insert((now, quorum.high_watermark));
         // Timestamps are rounded, so two reports of the same event may differ by a millisecond.
@@ -110,7 +110,7 @@ pub(super) async fn follows_quorum(node: &Node) -> Result<(), String> {
     if !node.config.process_roles.controller {
         return Ok(());
     }
-    let quorum = node.controller.describe_quorum(Instant::now() + VOTER_PATIENCE).await;
+    let quorum = node.controller.describe_quorum(Instant::now() + VOTER_PATIENCE).await.ok_or(NO_LEADER)?;
     let now = leaders_clock(&quorum).filter(|_| is_active_controller(node, &quorum)).ok_or(NO_LEADER)?;
     let own = quorum.voters.iter().chain(&quorum.observers).find(|member| member.node.id == node.id);
     if own.is_some_and(|own| keeps_up(node, own, now)) { Ok(()) } else { Err(BEHIND.to_owned()) }
@@ -159,6 +159,7 @@ pub(super) mod tests {
             adding_replicas: Vec::new(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),
+            partial_election_epoch: -1,
             leader: isr.first().copied().unwrap_or(-1),
             leader_recovery_state: 0,
             leader_epoch: 0,

@@ -14,6 +14,11 @@ use setup::{Place, ZooKeeper, count_voters, one_cluster, require, until, until_l
 
 type Case = fn(&Place<'_>) -> Outcome;
 
+/// The keys of SASL between brokers, up to [`JAAS`].
+const PLAIN: &str =
+    "sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\nlistener.name.sasl_plaintext.plain.";
+const JAAS: &str = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="pw" user_node="pw";"#;
+
 /// The first four mostly wait for sessions to expire.
 const CASES: &[(&str, Case)] = &[
     ("beside-apache-kafka", beside_apache_kafka),
@@ -28,6 +33,7 @@ const CASES: &[(&str, Case)] = &[
     ("new-addresses", new_addresses),
     ("ensemble-comes-and-goes", ensemble_comes_and_goes),
     ("secured-controllers", secured_controllers),
+    ("rolled-protocol", rolled_protocol),
     ("chosen-ports", chosen_ports),
     ("no-ensemble", no_ensemble),
     ("local-roster", local::one_cluster_on_one_host),
@@ -239,12 +245,11 @@ fn file_with_replicas(place: &Place<'_>) -> Outcome {
 
 /// The controllers' port asks for the password of the inter-broker listener.
 fn secured_controllers(place: &Place<'_>) -> Outcome {
-    let jaas = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="pw" user_node="pw";"#;
     let mut nodes = place.nodes(3)?;
     for node in &nodes {
         node.add_settings(&format!(
             "listeners=PLAINTEXT://{},SASL_PLAINTEXT://127.0.0.1:0\nsecurity.inter.broker.protocol=SASL_PLAINTEXT\n\
-             sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\nlistener.name.sasl_plaintext.plain.{jaas}\n",
+             {PLAIN}{JAAS}\n",
             node.bootstrap()
         ))?;
     }
@@ -254,9 +259,35 @@ fn secured_controllers(place: &Place<'_>) -> Outcome {
     let controller = after.split(' ').next().unwrap_or_default();
     require(count_voters(controller).is_err(), "no answer without a password")?;
     let client = nodes[0].scratch_dir().join("client.properties");
-    fs::write(&client, format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{jaas}"))?;
+    fs::write(&client, format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{JAAS}"))?;
     let access = format!("--bootstrap-controller {controller} --command-config {}", client.display());
     place.tool(&format!("metadata-quorum {access} describe --status")).map(drop)
+}
+
+/// A new inter-broker protocol would change that of the controller's port, too. The lines of the warning prevent that.
+fn rolled_protocol(place: &Place<'_>) -> Outcome {
+    let mut nodes = place.nodes(3)?;
+    for node in &nodes {
+        node.add_settings(&format!(
+            "listeners=PLAINTEXT://{},SASL_PLAINTEXT://127.0.0.1:{}\nlog.dirs={}\n{PLAIN}{JAAS}\n",
+            node.bootstrap(),
+            free_port()?,
+            node.data_dir().display()
+        ))?;
+    }
+    place.start_all(&mut nodes, 3)?;
+
+    for index in 0..nodes.len() {
+        let node = &mut nodes[index];
+        node.add_settings("security.inter.broker.protocol=SASL_PLAINTEXT\n")?;
+        let checked = place.tool(&format!("check {}", node.properties().display()))?;
+        let lines = checked.lines().find_map(|line| line.split_once("For a rolling restart")).ok_or("no warning")?.1;
+        lines.split('"').skip(1).step_by(2).try_for_each(|line| node.add_settings(&format!("{line}\n")))?;
+        node.stop()?;
+        place.launch(node)?;
+        one_cluster(&mut nodes, 3)?;
+    }
+    Ok(())
 }
 
 fn chosen_ports(place: &Place<'_>) -> Outcome {

@@ -214,7 +214,7 @@ impl Introductions {
     }
 }
 
-/// Checks new voters that `leader` has chosen itself, without an administrator's request.
+/// Checks every change of the voters before `leader` proposes it.
 ///
 /// `before` comes from the metadata log, so nothing is assumed about it.
 pub(crate) fn check_next_voters(

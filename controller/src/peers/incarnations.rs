@@ -50,14 +50,22 @@ impl Peers {
         self.incarnations.connected(hello.incarnation_id)
     }
 
+    /// Whether this start of a broker is in this process, or has a connection to it.
+    pub(crate) fn is_connected(&self, id: Uuid) -> bool {
+        self.incarnation_id == Some(id) || self.has_connection_of(id)
+    }
+
+    fn has_connection_of(&self, id: Uuid) -> bool {
+        self.incarnations.0.lock().contains_key(&id) || self.reversed.has_incarnation(id)
+    }
+
     /// Why the caller may not be the broker that it says: the one that is registered runs in another process.
     pub(super) fn twin(&self, hello: &Hello) -> Option<String> {
         let image = self.published.image();
         let registered = image.brokers.get(hello.from.id).filter(|broker| !broker.fenced)?;
         let id = registered.incarnation_id;
         let is_another = hello.incarnation_id.is_some_and(|caller| caller != id);
-        let runs = || self.incarnations.0.lock().contains_key(&id) || self.reversed.has_incarnation(id);
-        (is_another && !registered.in_controlled_shutdown && runs()).then(|| {
+        (is_another && !registered.in_controlled_shutdown && self.has_connection_of(id)).then(|| {
             let listener = registered.end_points.first();
             let place = listener.map_or_else(String::new, |it| format!(" at {}:{}", it.host, it.port));
             format!(

@@ -196,7 +196,10 @@ impl Answering for Answers {
                 let _ = timeout(Duration::from_millis(u64::from(timeout_ms)), self.published.reached(offset)).await;
                 Answer::Reached
             }
-            Request::DescribeQuorum => Answer::Quorum(node.quorum(self.clock.now())),
+            Request::DescribeQuorum if node.confirms_leadership().await => {
+                Answer::Quorum(node.quorum(self.clock.now()))
+            }
+            Request::DescribeQuorum => Answer::NotLeader { leader: node.watch().leader() },
             Request::ChangeVoter(request) => node.change_voter(&request).await,
             Request::Reverse => refused("it is no question"),
             Request::Move(_) => refused("it is starting"),

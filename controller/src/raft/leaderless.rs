@@ -91,7 +91,7 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
         if has_leader(node, PATIENCE).await {
             continue;
         }
-        let voters = node.members().0.voters;
+        let (voters, asked) = (node.members().0.voters, Instant::now());
         // Also by id alone: the leader may have a disk, or be a controller, that this node's log does not know.
         let by_id = peers.others().map(|id| NodeId { id, directory_id: Uuid::nil() });
         let others: BTreeSet<NodeId> = voters.iter().copied().chain(by_id).filter(|it| it.id != peers.me.id).collect();
@@ -115,9 +115,22 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
             _ => {}
         }
 
+        let leader = answers.iter().flatten().flatten().find_map(|quorum| quorum.leader);
         let of_voters = others.iter().zip(answers).filter(|(other, _)| voters.contains(other));
         let silent: Vec<String> = of_voters.filter_map(|(_, answer)| answer.err()).collect();
-        tracing::warn!("{}", complaint(voters.len(), &silent));
+
+        // A majority runs. This process may have been paused, and the leader's next heartbeat is then on its way.
+        if silent.len() * 2 < voters.len()
+            && (timeout(peers.timers.lease, node.leader_heard.after(asked)).await.is_ok()
+                || has_leader(node, PATIENCE).await)
+        {
+            continue;
+        }
+        if let Some(leader) = leader {
+            tracing::warn!("This node gets no metadata from the active controller {}", peers.name(leader.id));
+        } else {
+            tracing::warn!("{}", complaint(voters.len(), &silent));
+        }
         sleep(SAY_AGAIN.saturating_sub(PATIENCE)).await;
     }
 }

@@ -192,7 +192,7 @@ impl RaftNode {
     }
 
     /// Logs an ERROR if a change of the voters breaks an invariant. The caller must then not propose it.
-    fn check_voters(&self, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) -> Result<(), String> {
+    pub(super) fn check_voters(&self, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) -> Result<(), String> {
         let Err(broken) = check_next_voters(self.member, before, after) else { return Ok(()) };
         tracing::error!("The voters of the metadata quorum are left unchanged: {broken}");
         Err(broken.to_string())

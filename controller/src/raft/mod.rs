@@ -203,7 +203,8 @@ impl RaftNode {
     /// The leader of `term` has appended to this log and said what is committed.
     pub(crate) fn catch_up(&self, term: u64, committed: Option<LogId>) {
         if self.catching_up.heard(term, committed, self.log.last_index()) {
-            tracing::info!("This node has what was committed without it, and votes from now on");
+            let vote = if self.has_vote() { ", and votes from now on" } else { "" };
+            tracing::info!("This node has the metadata that was committed without it{vote}");
             self.raft.runtime_config().elect(true);
         }
     }

@@ -13,7 +13,7 @@ use crate::{
     endpoints::Endpoints,
     membership::{
         member_note::MemberNote,
-        voters::{DYNAMIC, Quorum, VoterChange, VoterRefusal, VoterRequest},
+        voters::{DYNAMIC, Quorum, VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest},
     },
     node::NodeId,
     peers::{is_there, message::Answer},
@@ -34,20 +34,19 @@ impl RaftNode {
         let Ok(_one_at_a_time) = timeout(OTHERS, self.admitting.lock()).await else {
             return Answer::VoterChanged(Err(VoterRefusal::busy()));
         };
-        let watch = self.watch();
-        let Some(term) = watch.led_term() else {
-            return Answer::NotLeader { leader: watch.leader() };
+        // Raft changes no members before a new leader has committed an entry.
+        let Ok(Ok(term)) = timeout(self.peers.timers.election, self.leadership()).await else {
+            return Answer::NotLeader { leader: self.watch().leader() };
         };
         let (members, is_changing) = self.members();
         if is_changing {
             return Answer::VoterChanged(Err(VoterRefusal::busy()));
         }
 
-        // A request names a voter by its key, which may differ from its id in Raft.
+        // A request names a member by its key, which may differ from its id in Raft. A voter and an observer may have the same key.
         let notes = notes(self.raft.server_metrics().borrow_watched().membership_config.membership());
-        let by_key: BTreeMap<NodeId, NodeId> =
-            notes.iter().map(|(member, note)| (note.key(*member), *member)).collect();
-        let voters = by_key.iter().filter(|(_, member)| members.voters.contains(member)).map(|(key, _)| *key).collect();
+        let key = |member: &NodeId| notes.get(member).map_or(*member, |note| note.key(*member));
+        let voters = members.voters.iter().map(key).collect();
         let cluster_id = self.peers.cluster_id().unwrap_or_default();
         let quorum = Quorum {
             cluster_id: &cluster_id,
@@ -60,7 +59,11 @@ impl RaftNode {
             Err(refusal) => return Answer::VoterChanged(Err(refusal)),
         };
 
-        let member = by_key.get(&voter).copied().unwrap_or(voter);
+        // Among members with one key, a removal means the one that does not run.
+        let (living, removes) = (self.living_others(), request.change == VoterChange::Remove);
+        let among = if matches!(request.change, VoterChange::Add(_)) { &members.observers } else { &members.voters };
+        let is_meant = |member: &NodeId| (living.contains(member) || *member == self.member) != removes;
+        let member = among.iter().copied().filter(|member| key(member) == voter).max_by_key(is_meant).unwrap_or(voter);
         // In a quorum that was static, the log has the directory id of every voter or of none.
         let has_directories = notes.values().any(|note| note.directory_id.is_some());
         let at = |endpoints: &Endpoints| {
@@ -79,11 +82,7 @@ impl RaftNode {
             VoterChange::Remove if member == self.member => {
                 // The leader hands over first and lets its successor remove it, so that the quorum keeps a leader.
                 self.hand_over().await;
-                let leader = self.watch().leader().filter(|leader| *leader != self.member);
-                if leader.is_some() {
-                    return Answer::NotLeader { leader };
-                }
-                ChangeMembers::RemoveVoters(BTreeSet::from([member]))
+                return Answer::NotLeader { leader: self.watch().leader().filter(|leader| *leader != self.member) };
             }
             VoterChange::Remove => ChangeMembers::RemoveVoters(BTreeSet::from([member])),
             VoterChange::Update { endpoints, kraft_versions } if quorum.is_static => {
@@ -93,8 +92,14 @@ impl RaftNode {
             VoterChange::Update { endpoints, .. } => at(endpoints),
         };
 
-        // A voter that is removed goes on as an observer.
-        match self.raft.change_membership(change, true).await {
+        let others = members.voters.iter().copied().filter(|other| *other != member);
+        if let Err(reason) = self.check_voters(&members.voters, &others.chain((!removes).then_some(member)).collect()) {
+            return Answer::VoterChanged(Err(VoterRefusal::new(VoterRefusalKind::InvalidRequest, reason)));
+        }
+
+        // A voter that is removed goes on as an observer, unless its disk takes part as another member.
+        let has_successor = notes.keys().any(|other| *other != member && key(other) == voter);
+        match self.raft.change_membership(change, !has_successor).await {
             Ok(_) => {
                 tracing::info!("The voters of the metadata quorum are now {:?}", self.members().0.voters);
                 Answer::VoterChanged(Ok(()))

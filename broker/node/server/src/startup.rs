@@ -9,6 +9,7 @@ mod error;
 mod log_dirs;
 mod meeting;
 mod quorum;
+mod quorum_id;
 mod registration;
 mod security;
 mod stopped;
@@ -18,7 +19,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use milena_config::jvm::ONLY_IPV4;
-use milena_config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter, stored_listeners};
+use milena_config::{Bind, LiveConfig, ServerConfig, Voter, stored_listeners};
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
@@ -105,7 +106,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
     let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env)?);
 
-    let own_disk = directories.get(metadata_log_dir(&config)).id;
+    let own_disk = found.quorum_id;
     let presence = match found.meeting {
         Some(meeting) => Some(meeting.attend(&mut config, &listeners, own_disk, found.cluster_id.clone()).await?),
         None => None,
@@ -125,6 +126,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 
     let home = Arc::new(Home::new(&disk, &node.config.metadata_log_dir, found.separate_home));
+    home.learn_cluster_id(&joined.cluster_id)?;
     if joined.changes.start().is_guarded {
         home.guard(&node);
     }
@@ -213,7 +215,7 @@ impl Opened {
         };
         crate::kafka_guard::remove_file(&**disk, &home.join(log_dirs::LOST))?;
         if let Some(presence) = presence {
-            presence.conclude(&controller, of_quorum.directory_id).await?;
+            presence.conclude(config, &controller, of_quorum.directory_id).await?;
         }
 
         let mut changes = controller.changes();
@@ -408,26 +410,17 @@ fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
     bound.collect()
 }
 
-/// The number of the log dir whose id the controller takes: the one with the metadata log, or else the first.
-fn metadata_log_dir(config: &ServerConfig) -> usize {
-    config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir).unwrap_or(0)
-}
-
 /// What the controller must know.
 fn describe_quorum(
     config: &ServerConfig,
     cluster_id: Option<String>,
-    first_log_dir: Uuid,
+    directory_id: Uuid,
     home_meta: Option<&MetaProperties>,
     disk: &dyn Disk,
 ) -> Result<ControllerConfig, StartError> {
-    let log_dir = metadata_log_dir(config);
-    // A separate metadata log dir has the voter's id if it was formatted for a dynamic quorum.
-    let of_voter = home_meta.filter(|meta| meta.other.contains_key(INITIAL_CONTROLLERS));
-    let directory_id = of_voter.and_then(|meta| meta.directory_id).unwrap_or(first_log_dir);
     let mut controller =
         ControllerConfig::new(config.node_id, directory_id, cluster_id, config.metadata_log_dir.clone());
-    controller.log_dir = log_dir;
+    controller.log_dir = config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir).unwrap_or(0);
     controller.bootstrap_records = crate::bootstrap_records::read(disk, &config.metadata_log_dir)?;
     controller.static_config = (*config.static_config).clone();
     controller.is_controller = config.process_roles.controller;

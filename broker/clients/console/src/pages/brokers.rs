@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::{OptionFuture, join, join4};
 use kafka_protocol::messages::{describe_log_dirs_response::DescribeLogDirsResult, describe_quorum_response};
 use maud::{Markup, html};
-use milena_client::{Error, activity::Activity, quorum, verification::Scrubbing};
+use milena_client::{Error, activity::Activity, error::code, quorum, verification::Scrubbing};
 
 use super::{Outcome, configs, live, rebalance, still};
 use crate::{
@@ -26,6 +26,8 @@ pub(super) struct Nodes {
     /// Whether each broker is alive, by id.
     registered: BTreeMap<i32, bool>,
     quorum: Option<describe_quorum_response::PartitionData>,
+    /// The broker has found no leader of the quorum.
+    is_quorum_lost: bool,
     log_dirs: Each<Vec<DescribeLogDirsResult>>,
     pub(super) activities: Each<Activity>,
 }
@@ -47,6 +49,7 @@ impl Nodes {
         let ids = ids.chain(layout.brokers.keys().copied());
         Self {
             registered: ids.map(|id| (id, layout.brokers.contains_key(&id))).collect(),
+            is_quorum_lost: matches!(&quorum, Some(Err(error)) if error.is(code::NOT_LEADER_OR_FOLLOWER)),
             quorum: quorum.and_then(|answer| answer.ok()?.topics.pop()?.partitions.pop()),
             log_dirs: log_dirs.unwrap_or_default(),
             activities: activities.unwrap_or_default(),
@@ -105,7 +108,7 @@ impl Nodes {
     }
 
     fn quorum_role(&self, id: i32) -> Option<String> {
-        let quorum = self.quorum.as_ref()?;
+        let Some(quorum) = &self.quorum else { return self.is_quorum_lost.then(|| "no majority".to_owned()) };
         let voter = quorum.current_voters.iter().find(|voter| voter.replica_id.0 == id);
         Some(match voter.map(|voter| quorum.high_watermark.saturating_sub(voter.log_end_offset)) {
             _ if quorum.leader_id.0 == id => "leader".to_owned(),

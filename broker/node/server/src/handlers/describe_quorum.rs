@@ -1,7 +1,8 @@
 //! DescribeQuorum (key 55): the voters of the metadata log, how far each is, and where they listen, as the leader knows it.
 //!
 //! Versions 0-2: v1 timestamps (KIP-836), v2 directory ids, nodes and messages (KIP-853). The only partition is
-//! `__cluster_metadata-0`. Source: `KafkaRaftClient.handleDescribeQuorumRequest`.
+//! `__cluster_metadata-0`. Without a leader that a majority confirms, it gets NOT_LEADER_OR_FOLLOWER, which clients retry.
+//! Source: `KafkaRaftClient.handleDescribeQuorumRequest`.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ use super::support::permission::OnCluster;
 use super::support::wire::{text, topic_name};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Without a leader for so long, the answer is what this node knows.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits for a leader. The console waits five seconds for the response.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -37,9 +38,13 @@ pub(super) async fn handle(
         _ => false,
     };
     if !asks_for_the_log {
-        return refuse(context.version, request);
+        return refuse(context.version, request, ResponseError::UnknownTopicOrPartition, UNKNOWN_TOPIC);
     }
-    let mut status = context.node.controller.describe_quorum(Instant::now() + LEADER_TIMEOUT).await;
+    let Some(mut status) = context.node.controller.describe_quorum(Instant::now() + LEADER_TIMEOUT).await else {
+        let voters: Vec<i32> = context.node.controller.quorum().voters.iter().map(|voter| voter.node.id).collect();
+        let message = format!("No leader with a majority of the voters {voters:?} has responded.");
+        return refuse(context.version, request, ResponseError::NotLeaderOrFollower, &message);
+    };
     if context.node.controller.kraft_version() == 0 {
         // Kafka knows no directories of voters that the configuration names.
         status.voters.iter_mut().for_each(|voter| voter.node.directory_id = Uuid::nil());
@@ -61,15 +66,16 @@ pub(super) async fn handle(
     response
 }
 
-/// Anything but the metadata log is no partition of a quorum.
-fn refuse(version: i16, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
-    let error = ResponseError::UnknownTopicOrPartition;
+fn refuse(version: i16, request: DescribeQuorumRequest, error: ResponseError, message: &str) -> DescribeQuorumResponse {
     let topics = request.topics.into_iter().map(|topic| {
         let rows = topic.partitions.iter().map(|row| {
             let mut refused =
                 PartitionData::default().with_partition_index(row.partition_index).with_error_code(error.code());
             if version >= 2 {
-                refused.error_message = Some(text(UNKNOWN_TOPIC));
+                refused.error_message = Some(text(message));
+            }
+            if error == ResponseError::NotLeaderOrFollower {
+                refused.leader_id = BrokerId(-1);
             }
             refused
         });

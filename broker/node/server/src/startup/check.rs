@@ -9,7 +9,7 @@ use milena_controller::ControllerConfig;
 use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
 use uuid::Uuid;
 
-use super::{StartError, adoption, log_dirs, security, warn_of_missing_brokers};
+use super::{StartError, adoption, log_dirs, meeting, security, warn_of_missing_brokers};
 use crate::kept_security;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
@@ -29,6 +29,7 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
         return Ok(());
     }
     log_dirs::inspect(&mut config, &disk)?;
+    meeting::check(&config, &disk);
 
     // Without the metadata, only this broker and its own partitions are known.
     let has_topic =

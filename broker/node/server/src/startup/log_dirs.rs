@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_config::ServerConfig;
+use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
 use milena_protocol::{TopicPartition, kafka_uuid};
 use milena_replica::replica::directories::FoundDir;
@@ -19,7 +19,7 @@ use milena_storage::{Descriptors, LogDir, LogDirError};
 use uuid::Uuid;
 
 use super::meeting::Meeting;
-use super::{StartError, adoption};
+use super::{StartError, adoption, quorum_id};
 
 /// In the metadata log dir of a node that has found partitions without metadata, until its broker has registered. The empty
 /// log that it creates meanwhile must not let its next start begin a new cluster.
@@ -39,6 +39,8 @@ pub(super) struct Opened {
     pub(super) separate_home: Option<LogDir>,
     /// `meta.properties` of the metadata log dir.
     pub(super) home_meta: Option<MetaProperties>,
+    /// The node's directory id in the quorum.
+    pub(super) quorum_id: Uuid,
 }
 
 /// Opens the log dirs, and formats the new ones. One of several that cannot be used is left out, as in Kafka,
@@ -73,10 +75,12 @@ pub(super) async fn open(
         .and_then(|has_lost_metadata| {
             finish_moves(&dirs)?;
             check_directory_ids(&dirs)?;
-            Ok((has_lost_metadata, check_identity(config, &dirs)?))
+            Ok((has_lost_metadata, check_identity(config, dirs.iter().chain(&separate_home))?))
         });
     let (has_lost_metadata, known) = checked?;
     check_quorum(config, &**disk, &dirs, has_lost_metadata)?;
+    let first_id =
+        dirs.first().filter(|dir| dir.path() == paths[0]).and_then(|dir| dir.meta_properties()?.directory_id);
     // Version 0 was left by a Kafka with ZooKeeper.
     let is_formatted = dirs.iter().filter_map(LogDir::meta_properties).any(|meta| meta.version > 0);
     let meeting = Meeting::find(config, disk, is_formatted).await?;
@@ -97,7 +101,7 @@ pub(super) async fn open(
                 path.display()
             );
         }
-        match format(&mut dir, config.node_id, cluster_id.as_deref()).map_err(LogDirError::from) {
+        match format(&mut dir, config.node_id, cluster_id.as_deref(), |_| {}).map_err(LogDirError::from) {
             Ok(id) => found.push(FoundDir { path: path.clone(), dir: Some((dir, id)) }),
             Err(error) if may_be_left_out(config, path, &error) => {
                 unusable.push((path, error));
@@ -118,6 +122,24 @@ pub(super) async fn open(
     if is_home_separate && separate_home.is_none() {
         separate_home = Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
     }
+    if let Some(home) = &mut separate_home {
+        let is_of_first = quorum_id::is_of_first_log_dir(config, &**disk, home.meta_properties())?;
+        format(home, config.node_id, cluster_id.as_deref(), |meta| match first_id {
+            _ if !is_of_first => {
+                if has_lost_metadata && meta.directory_id != first_id {
+                    // As `--no-initial-controllers`. With this key, an earlier release takes the same id.
+                    meta.other.entry(INITIAL_CONTROLLERS.to_owned()).or_default();
+                }
+                quorum_id::claim(meta);
+            }
+            Some(_) => {
+                meta.directory_id = first_id;
+                quorum_id::claim(meta);
+            }
+            // That disk may be mounted again, so the next startup decides.
+            None => {}
+        })?;
+    }
     if has_lost_metadata {
         tracing::warn!(
             target: "kafka.log.LogManager",
@@ -130,7 +152,8 @@ pub(super) async fn open(
     let usable = found.iter().filter_map(|found| Some(&found.dir.as_ref()?.0));
     let home = usable.chain(&separate_home).find(|dir| dir.path() == config.metadata_log_dir);
     let home_meta = home.and_then(LogDir::meta_properties).cloned();
-    Ok(Opened { dirs: found, cluster_id, has_lost_metadata, meeting, separate_home, home_meta })
+    let quorum_id = home_meta.as_ref().and_then(|meta| meta.directory_id).expect("the metadata log dir is formatted");
+    Ok(Opened { dirs: found, cluster_id, has_lost_metadata, meeting, separate_home, home_meta, quorum_id })
 }
 
 /// Checks the log dirs that exist as [`open`] does. A running broker may be moving partitions, so copies are not looked for.
@@ -252,8 +275,8 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
     Ok(has_lost_metadata)
 }
 
-/// Whether a log dir belongs to the cluster whose metadata log lies in `home`. If that is outside of all log dirs, the controller finds out: it knows the
-/// id of the first log dir.
+/// Whether a log dir belongs to the cluster whose metadata log lies in `home`. If that is outside of all log dirs, [`check_identity`]
+/// finds out.
 fn is_of_the_same_cluster(dir: &LogDir, home: &Path, dirs: &[LogDir]) -> bool {
     let cluster_id = |dir: &LogDir| dir.meta_properties().and_then(|meta| meta.cluster_id.clone());
     let home = dirs.iter().find(|dir| dir.path() == home);
@@ -292,7 +315,10 @@ pub(super) fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
 }
 
 /// Whose the log dirs are. Returns the cluster's id if it is configured or known.
-pub(super) fn check_identity(config: &ServerConfig, dirs: &[LogDir]) -> Result<Option<String>, StartError> {
+pub(super) fn check_identity<'a>(
+    config: &ServerConfig,
+    dirs: impl IntoIterator<Item = &'a LogDir>,
+) -> Result<Option<String>, StartError> {
     let mut cluster_id = config.cluster_id.clone();
     for dir in dirs {
         let shown = dir.path().display().to_string();
@@ -311,11 +337,16 @@ pub(super) fn check_identity(config: &ServerConfig, dirs: &[LogDir]) -> Result<O
     Ok(cluster_id)
 }
 
-/// Writes what `meta.properties` lacks. Returns the directory's id.
-fn format(dir: &mut LogDir, node_id: i32, cluster_id: Option<&str>) -> Result<Uuid, DiskError> {
+/// Writes what `meta.properties` lacks, and what `adjust` changes. Returns the directory's id before that.
+fn format(
+    dir: &mut LogDir,
+    node_id: i32,
+    cluster_id: Option<&str>,
+    adjust: impl FnOnce(&mut MetaProperties),
+) -> Result<Uuid, DiskError> {
     let known = dir.meta_properties().cloned();
     let id = known.as_ref().and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
-    let meta = MetaProperties {
+    let mut meta = MetaProperties {
         version: 1,
         is_guarded: known.as_ref().is_some_and(|meta| meta.is_guarded),
         cluster_id: cluster_id.map(str::to_owned),
@@ -323,6 +354,7 @@ fn format(dir: &mut LogDir, node_id: i32, cluster_id: Option<&str>) -> Result<Uu
         directory_id: Some(id),
         other: known.as_ref().map(|meta| meta.other.clone()).unwrap_or_default(),
     };
+    adjust(&mut meta);
     if known.as_ref() != Some(&meta) {
         dir.write_meta_properties(meta)?;
     }

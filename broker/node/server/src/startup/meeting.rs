@@ -94,7 +94,7 @@ impl Meeting {
             tracing::info!(target: LOG, "This node has no broker.id, and takes {}", config.node_id);
         }
         let own_ip = milena_replica::env::blocking(|| address::own_ip_towards(&point.server().host))?;
-        let note = Note { own_ip, port: None, roster: None, has_had_log: false };
+        let note = Note { own_ip, port: None, security: None, roster: None, has_had_log: false };
         file.write(&note)?;
         Ok(Some(Self { file, note, point: Some(point) }))
     }
@@ -108,10 +108,11 @@ impl Meeting {
         cluster_id: Option<String>,
     ) -> Result<Arc<Presence>, StartError> {
         let Self { file, note: kept, mut point } = self;
+        warn_of_changed_security(config, &kept);
         let mut note = kept.clone();
         let (controller, _reserved_port) =
             milena_replica::env::blocking(|| address::place_controller(config, &mut note))?;
-        let log_dir = std::path::absolute(&config.log_dirs[super::metadata_log_dir(config)])?;
+        let log_dir = std::path::absolute(&config.metadata_log_dir)?;
         let me = Member {
             node_id: config.node_id,
             directory_id: kafka_uuid::encode(directory_id),
@@ -138,6 +139,20 @@ impl Meeting {
             file.write(&note)?;
         }
         Ok(Arc::new(Presence::new(me, file, note, config.quorum.zookeeper.clone(), point)))
+    }
+}
+
+/// Logs what a startup would warn of. It changes nothing.
+pub(super) fn check(config: &ServerConfig, disk: &Arc<dyn Disk>) {
+    // Only the broker's user may be able to read the note.
+    if let Ok(Some(note)) = NoteFile::new(Arc::clone(disk), &config.metadata_log_dir).read() {
+        warn_of_changed_security(config, &note);
+    }
+}
+
+fn warn_of_changed_security(config: &ServerConfig, note: &Note) {
+    if let Some(warning) = address::changed_security(config, note) {
+        tracing::warn!(target: LOG, "{warning}");
     }
 }
 

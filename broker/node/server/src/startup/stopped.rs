@@ -13,7 +13,7 @@ use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::{Descriptors, LogDir};
 
-use super::{StartError, adoption, describe_quorum, log_dirs, metadata_log_dir, security};
+use super::{StartError, adoption, describe_quorum, log_dirs, security};
 use crate::replaced_metadata;
 
 /// The node cannot start while this exists.
@@ -31,8 +31,8 @@ impl StoppedNode {
         let sasl = security::load(&mut config, &*disk)?;
         let found = log_dirs::open(&mut config, &disk, &Descriptors::new(1, 0)).await?;
         let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;
-        let own_disk = directories.get(metadata_log_dir(&config)).id;
-        let mut controller = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &*disk)?;
+        let mut controller =
+            describe_quorum(&config, found.cluster_id, found.quorum_id, found.home_meta.as_ref(), &*disk)?;
         security::of_controller(&mut controller, &config, &sasl)?;
         Ok(Self { controller, disk, _locks: (directories, found.separate_home) })
     }

@@ -175,6 +175,7 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         aside: aside(context),
         hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),
         without_log_dir: without_log_dir(context),
+        waiting: waiting(context),
         refuses_reads: node.successors.refuses_reads(),
         unreachable_leaders: node.brokers.unreachable_leaders.lock().clone(),
         default_passwords: if is_admin { node.sasl.with_default_password(&node.image()) } else { Vec::new() },
@@ -183,6 +184,20 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         scrubbing: scrubbing(context),
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
+}
+
+/// Each partition is named by its first replica that is online.
+fn waiting(context: &Context<'_>) -> Vec<(String, i32, Vec<i32>)> {
+    let image = context.node.image();
+    let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+    let waiting = partitions.filter(|(_, (_, it))| !it.has_leader()).filter_map(|(topic, (index, partition))| {
+        let first = partition.replicas.iter().find(|id| !image.brokers.is_replica_offline(partition, **id))?;
+        let awaited = image.brokers.awaited_by(partition);
+        let is_named =
+            *first == context.node.id && !awaited.is_empty() && OnTopic::listed(Describe).allows(context, topic);
+        is_named.then(|| (topic.to_string(), *index, awaited))
+    });
+    waiting.take(PARTITIONS_MAX).collect()
 }
 
 fn without_log_dir(context: &Context<'_>) -> Vec<(String, i32)> {

@@ -47,7 +47,7 @@ pub(in crate::startup) async fn adopt(
             .ok();
         let is_dynamic = config.quorum.voters.is_empty() || own.as_ref().is_some_and(|(copy, _)| copy.is_dynamic);
         if is_dynamic && config.process_roles.controller {
-            // The node never begins a quorum alone, and votes under the id of this directory.
+            // The node never begins a quorum alone.
             dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
         }
     } else {
@@ -154,7 +154,6 @@ impl Party for Adoption {
         self.check_late(Some(&choice.image))?;
         if choice.copy.is_dynamic && self.config.process_roles.controller && self.source == Source::Kraft {
             self.dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
-            self.controller.directory_id = self.dirs.controller(&self.config)?.directory_id;
         }
         Ok(())
     }

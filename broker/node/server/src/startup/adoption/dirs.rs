@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_adoption::Refusal;
-use milena_config::ServerConfig;
+use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::ControllerConfig;
 use milena_controller::adoption::Error;
 use milena_storage::disk::Disk;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::kafka_guard::{self, RELEASED};
 use crate::startup::log_dirs::{check_copies, check_identity, random_uuid};
-use crate::startup::{describe_quorum, metadata_log_dir};
+use crate::startup::{describe_quorum, quorum_id};
 
 /// `meta.properties` of a directory that need not be locked; `None` if it is missing or damaged.
 pub(super) fn read_meta(disk: &dyn Disk, dir: &Path) -> Option<MetaProperties> {
@@ -56,7 +56,7 @@ impl Dirs {
         let mut all = Vec::new();
         for path in [&home].into_iter().chain(config.log_dirs.iter().filter(|path| **path != home)) {
             let is_missing = |path: &Path| disk.metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound);
-            // Milena does not format a separate metadata log dir.
+            // Earlier releases did not format a separate metadata log dir.
             let may_be_unformatted = *path == home && is_home_separate && !is_missing(path);
             if !is_missing(&path.join("meta.properties")) || may_be_unformatted {
                 all.push(LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path).map_err(
@@ -81,11 +81,30 @@ impl Dirs {
             config.is_node_id_set = true;
         }
         let cluster_id = check_identity(config, &all)?;
-        check_copies(&all)?;
+        let log_dirs = &all[usize::from(is_home_separate)..];
+        check_copies(log_dirs)?;
 
-        let first_id = all.iter().find_map(|dir| dir.meta_properties()?.directory_id).unwrap_or_else(random_uuid);
-        let unformatted = || kafka_guard::meta_beside(first_id, config.node_id, cluster_id.clone());
-        let metas = all.iter().map(|dir| dir.meta_properties().cloned().unwrap_or_else(unformatted)).collect();
+        let first_id = log_dirs.first().and_then(|dir| dir.meta_properties()?.directory_id);
+        let unformatted = || MetaProperties {
+            version: 1,
+            is_guarded: false,
+            cluster_id: cluster_id.clone(),
+            node_id: Some(config.node_id),
+            directory_id: Some(first_id.unwrap_or_else(random_uuid)),
+            other: [].into(),
+        };
+        let mut metas: Vec<_> =
+            all.iter().map(|dir| dir.meta_properties().cloned().unwrap_or_else(unformatted)).collect();
+        if is_home_separate {
+            if let Some(shared) = first_id.filter(|id| metas[0].directory_id == Some(*id)) {
+                // Kafka refuses two directories with one id. Without the key, the id in the quorum stays the same.
+                metas[0].directory_id = Some(Uuid::from_u128(shared.as_u128() ^ 1));
+                metas[0].other.retain(|key, _| key != quorum_id::KEY && key != INITIAL_CONTROLLERS);
+            }
+            if !quorum_id::is_of_first_log_dir(config, &**disk, Some(&metas[0]))? {
+                quorum_id::claim(&mut metas[0]);
+            }
+        }
         Ok(Self { disk: Arc::clone(disk), all, metas, is_home_separate })
     }
 
@@ -131,9 +150,8 @@ impl Dirs {
 
     /// Describes the controller as a start would.
     pub(super) fn controller(&self, config: &ServerConfig) -> Result<ControllerConfig, Error> {
-        let first = &config.log_dirs[metadata_log_dir(config)];
-        let place = self.all.iter().position(|dir| dir.path() == first).unwrap_or(0);
-        let directory_id: Uuid = self.metas[place].directory_id.unwrap_or_else(random_uuid);
+        let place = usize::from(quorum_id::is_of_first_log_dir(config, &*self.disk, Some(&self.metas[0]))?);
+        let directory_id = self.metas.get(place).and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
         Ok(describe_quorum(config, self.cluster_id(), directory_id, Some(&self.metas[0]), &*self.disk)?)
     }
 

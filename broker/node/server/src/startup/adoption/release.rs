@@ -280,6 +280,7 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
     for meta in &mut dirs.metas {
         meta.version = 1;
         meta.other.remove(INITIAL_CONTROLLERS);
+        meta.other.remove(crate::startup::quorum_id::KEY);
     }
     dirs.lift()
 }
@@ -298,6 +299,7 @@ fn abandon_adoption(dirs: &mut Dirs) -> Result<(), Error> {
     dirs.remove(&[ADOPTING, FOUNDING, meeting::NOTE_FILE])?;
     for meta in &mut dirs.metas {
         meta.other.remove(INITIAL_CONTROLLERS);
+        meta.other.remove(crate::startup::quorum_id::KEY);
         meta.directory_id.take_if(|_| meta.version == 0);
     }
     dirs.lift()

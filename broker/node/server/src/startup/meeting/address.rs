@@ -15,7 +15,7 @@ use milena_net::route::source_address;
 use milena_zookeeper::Address;
 
 use super::LOG;
-use super::note::Note;
+use super::note::{Note, PortSecurity};
 use crate::startup::registration::host_name;
 use crate::startup::{StartError, hosts};
 
@@ -83,6 +83,43 @@ pub(super) fn lines_to_add(config: &ServerConfig) -> String {
     }
     let protocols: Vec<String> = config.listeners.iter().map(|it| format!("{}:{}", it.name, it.protocol)).collect();
     format!(r#"{lines} and "listener.security.protocol.map={},CONTROLLER:{}""#, protocols.join(","), listener.protocol)
+}
+
+/// The security of the controller listener, which `config` must have.
+pub(super) fn port_security(config: &ServerConfig) -> PortSecurity {
+    let protocol = config.controller_listeners[0].protocol;
+    let mechanism = config.static_config.get(CONTROLLER_MECHANISM).filter(|_| protocol.uses_sasl()).cloned();
+    PortSecurity { protocol: protocol.to_string(), mechanism }
+}
+
+/// The warning for a file whose new inter-broker protocol would change that of the twin, with the lines that keep it.
+pub(super) fn changed_security(config: &ServerConfig, note: &Note) -> Option<String> {
+    let has_others = note.roster.as_ref()?.others(config.node_id).next().is_some();
+    let (port, old) =
+        note.port.zip(note.security.as_ref()).filter(|_| has_others && config.controller_listeners.is_empty())?;
+    let mut with_twin = config.clone();
+    add_twin(&mut with_twin);
+    let new = port_security(&with_twin);
+    if new == *old {
+        return None;
+    }
+
+    let listeners = config.static_config.get("listeners").map_or("PLAINTEXT://:9092", |listeners| listeners.trim());
+    let bound = Address { host: hosts(&inter_broker_listener(config).bind).swap_remove(0), port };
+    let protocols: Vec<String> = config.listeners.iter().map(|it| format!("{}:{}", it.name, it.protocol)).collect();
+    let mut lines = vec![
+        format!("listeners={listeners},CONTROLLER://{bound}"),
+        "controller.listener.names=CONTROLLER".to_owned(),
+        format!("listener.security.protocol.map={},CONTROLLER:{}", protocols.join(","), old.protocol),
+    ];
+    lines.extend(old.mechanism.iter().map(|mechanism| format!("{CONTROLLER_MECHANISM}={mechanism}")));
+    let [old, new] =
+        [old, &new].map(|it| it.mechanism.iter().fold(it.protocol.clone(), |name, by| format!("{name} with {by}")));
+    Some(format!(
+        "The controller's port changes from {old} to {new}, as the inter-broker listener does. This node then reaches only nodes that \
+         have changed too, so that needs a stop of all nodes. For a rolling restart, set \"{}\". See docs/zookeeper.md",
+        lines.join("\" and \"")
+    ))
 }
 
 /// The name of a controller listener for Kafka, which takes no twin.

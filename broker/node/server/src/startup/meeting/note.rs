@@ -21,10 +21,19 @@ pub(super) struct Note {
     pub(super) own_ip: IpAddr,
     /// The free port that the controller took.
     pub(super) port: Option<u16>,
+    /// The security of that port at the last complete startup. Release 0.7.0 has not kept it.
+    pub(super) security: Option<PortSecurity>,
     /// The roster as last seen; `None` until the node knows that it is entered.
     pub(super) roster: Option<Roster>,
     /// Whether the node has had a metadata log. A founder that loses it must not found the cluster again.
     pub(super) has_had_log: bool,
+}
+
+/// What the nodes must agree on to reach each other's controller ports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PortSecurity {
+    pub(super) protocol: String,
+    pub(super) mechanism: Option<String>,
 }
 
 /// Where the note lies.

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_config::ZooKeeperConfig;
+use milena_config::{ServerConfig, ZooKeeperConfig};
 use milena_controller::{Controller, ControllerConfig, QuorumBeginning, VoterAddress};
 use milena_zookeeper::{Deadlines, Error, MeetingPoint, Member, Roster};
 use parking_lot::Mutex;
@@ -62,9 +62,14 @@ impl Presence {
     /// Ends the meeting of a node whose broker is registered. It waits for its vote: three nodes that have started can then lose one.
     pub(in crate::startup) async fn conclude(
         &self,
+        config: &ServerConfig,
         controller: &Controller,
         directory_id: uuid::Uuid,
     ) -> Result<(), StartError> {
+        let security = Some(super::address::port_security(config));
+        if self.note.lock().security != security {
+            self.change_note(|note| note.security = security)?;
+        }
         if self.note.lock().has_had_log {
             return Ok(());
         }
