@@ -24,6 +24,7 @@ mod mend;
 mod mirror;
 mod move_to;
 mod set_aside;
+mod synced_mark;
 mod tiered;
 
 use std::collections::BTreeSet;
@@ -117,6 +118,9 @@ pub struct Log {
     first_dirty_offset: Option<Offset>,
     /// The end of the last segment that was closed without a sync.
     closed_unsynced: Offset,
+    /// The records below may have been acknowledged without a sync, even if `flush.messages` is 1 now.
+    syncs_each_from: Offset,
+    is_marked_synced: bool,
     last_flush_time: Timestamp,
     unsynced: UnsyncedFiles,
     /// Counts the truncations. A sync that began before one does not cover the records written after it.
@@ -192,6 +196,8 @@ impl Log {
             high_watermark: 0,
             stable_offset: 0,
             first_dirty_offset,
+            syncs_each_from: loaded.log_end_offset,
+            is_marked_synced: loaded.is_marked_synced,
             last_flush_time: open.now,
             unsynced: UnsyncedFiles::default(),
             truncations: 0,
@@ -209,6 +215,9 @@ impl Log {
 
         for segment in &loaded.unsynced {
             log.unsynced.add_segment(segment);
+        }
+        if log.config.flush_messages > 1 {
+            log.remove_synced_mark()?;
         }
         if loaded.names_changed {
             log.note_small_files_unsynced();
@@ -464,6 +473,12 @@ impl Log {
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         if config.mirror != self.config.mirror {
             self.producers.expect_stop(config.mirror.stop_offset(), self.log_end_offset);
+        }
+        if config.flush_messages > 1 {
+            // A failure takes the log offline.
+            _ = self.remove_synced_mark();
+        } else if self.config.flush_messages > 1 {
+            self.syncs_each_from = self.log_end_offset;
         }
         self.config = config;
         self.publish();

@@ -58,6 +58,7 @@ pub(crate) struct Loaded {
     /// Whether the directory or one of its small files was changed.
     pub(crate) names_changed: bool,
     pub(crate) has_written_topic_id: bool,
+    pub(crate) is_marked_synced: bool,
     pub(crate) report: RecoveryReport,
 }
 
@@ -267,6 +268,7 @@ impl Loader<'_> {
             unsynced,
             names_changed: self.names_changed,
             has_written_topic_id: self.has_written_topic_id,
+            is_marked_synced: listing.iter().any(|entry| entry.name == crate::partition_dir::SYNCED_MARK),
             report: self.report,
         })
     }

@@ -1,6 +1,7 @@
 //! A log through its public API: what is appended is read, survives reopening, rolls, is deleted and cut.
 
 mod deleted_producers;
+mod synced_mark;
 mod tiered;
 
 use std::path::Path;

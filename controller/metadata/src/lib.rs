@@ -12,6 +12,7 @@ pub mod delegation_token;
 pub mod group_config;
 pub mod image;
 pub mod later_keys;
+pub mod line_limit;
 pub mod log_report;
 pub mod mirror;
 mod network;

@@ -17,6 +17,8 @@ use crate::image::MetadataImage;
 const TAG: i32 = 0x4D4C;
 /// The tag of their high watermarks, in the same order. Release 0.6.0 sends none.
 const TAG_OF_HIGH_WATERMARKS: i32 = TAG + 1;
+/// The tag of their [`Trust`]. Release 0.7.0 sends none.
+const TAG_OF_TRUST: i32 = TAG + 2;
 /// Maximum leader epochs in one report.
 const EPOCHS_MAX: usize = 8;
 
@@ -33,6 +35,19 @@ pub struct LogReport {
     pub loss: Option<Loss>,
     /// The end of its log. A replica without a log reports the default.
     pub tail: LogTail,
+    /// How far the log can stand in for those of absent replicas.
+    pub trust: Trust,
+}
+
+/// What a broker knows of its log, beyond a [`Loss`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trust {
+    /// The log may be stale, corrupt or incomplete.
+    Doubtful,
+    /// It has all that the replica has acknowledged, unless a power cut has taken its end.
+    Intact,
+    /// The replica has synced before each acknowledgement, so no power cut can have taken an acknowledged record.
+    Synced,
 }
 
 /// How a replica has lost records.
@@ -97,6 +112,11 @@ impl LogTail {
         self.epoch_before(offset).zip(of_leader.epoch_before(offset)).is_some_and(|(own, leaders)| own != leaders)
     }
 
+    /// Whether this log continues `other` with records that are known to be committed.
+    pub(crate) fn has_committed_beyond(&self, other: &LogTail) -> bool {
+        self.high_watermark > other.end_offset && self.contains(other)
+    }
+
     /// The leader epoch of the record just below `offset`.
     fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.iter().find(|(_, start_offset)| *start_offset < offset).map(|(leader_epoch, _)| *leader_epoch)
@@ -114,17 +134,24 @@ impl LogReport {
 
         let request = AssignReplicasToDirsRequest::default().with_broker_id(BrokerId(broker_id));
         let request = request.with_broker_epoch(broker_epoch).with_unknown_tagged_field(TAG, bytes.freeze());
-        request.with_unknown_tagged_field(TAG_OF_HIGH_WATERMARKS, high_watermarks.freeze())
+        request
+            .with_unknown_tagged_field(TAG_OF_HIGH_WATERMARKS, high_watermarks.freeze())
+            .with_unknown_tagged_field(TAG_OF_TRUST, reports.iter().map(|report| report.trust as u8).collect())
     }
 
     /// The reports in a request, up to the first one that cannot be read. `None` if the request assigns replicas instead.
     pub(crate) fn all_in(request: &AssignReplicasToDirsRequest) -> Option<impl Iterator<Item = LogReport> + use<>> {
         let mut bytes = request.unknown_tagged_fields.get(&TAG)?.clone();
-        let mut high_watermarks =
-            request.unknown_tagged_fields.get(&TAG_OF_HIGH_WATERMARKS).cloned().unwrap_or_default();
+        let field = |tag| request.unknown_tagged_fields.get(&tag).cloned().unwrap_or_default();
+        let (mut high_watermarks, mut trust) = (field(TAG_OF_HIGH_WATERMARKS), field(TAG_OF_TRUST));
         Some(std::iter::from_fn(move || {
             let mut report = LogReport::decode(&mut bytes)?;
             report.tail.high_watermark = high_watermarks.try_get_i64().unwrap_or(0);
+            report.trust = match trust.try_get_u8() {
+                Ok(1) => Trust::Intact,
+                Ok(2) => Trust::Synced,
+                _ => Trust::Doubtful,
+            };
             Some(report)
         }))
     }
@@ -156,7 +183,7 @@ impl LogReport {
         let count = bytes.try_get_u8().ok()?;
         let epochs = (0..count).map(|_| Some((bytes.try_get_i32().ok()?, bytes.try_get_i64().ok()?)));
         let tail = LogTail { end_offset, high_watermark: 0, epochs: epochs.collect::<Option<_>>()? };
-        Some(LogReport { topic_id, partition_id, leader_epoch, loss, tail })
+        Some(LogReport { topic_id, partition_id, leader_epoch, loss, tail, trust: Trust::Doubtful })
     }
 
     /// Whether the report of this incarnation of a broker still describes one of its replicas.
@@ -212,7 +239,7 @@ mod tests {
     fn the_tags_of_a_request_never_change() {
         assert_eq!(
             LogReport::request(1, 2, &[]).unknown_tagged_fields.into_keys().collect::<Vec<_>>(),
-            [0x4D4C, 0x4D4D]
+            [0x4D4C, 0x4D4D, 0x4D4E]
         );
     }
 
@@ -225,6 +252,7 @@ mod tests {
                 leader_epoch,
                 loss,
                 tail: tail(end_offset, &epochs).with_high_watermark(end_offset / 2),
+                trust: [Trust::Doubtful, Trust::Intact, Trust::Synced][epochs.len() % 3],
             };
             let sent = [None, Some(Loss::Log), Some(Loss::LogDir), Some(Loss::Metadata)].map(report);
             let arrived: Vec<_> = LogReport::all_in(&LogReport::request(1, 2, &sent)).unwrap().collect();

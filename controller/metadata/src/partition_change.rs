@@ -32,6 +32,10 @@ pub enum Election {
 pub struct Fallback {
     /// Leads in any election, if the ISR and the ELR are empty.
     pub best: Option<i32>,
+    /// Whether `best` was compared with the logs of all replicas.
+    pub has_all_reports: bool,
+    /// Leads in any election, even if an absent replica is still in sync or eligible.
+    pub witnessed: Option<i32>,
     /// Leads in an unclean election. Without it the first acceptable replica does.
     pub unclean: Option<i32>,
 }
@@ -52,6 +56,8 @@ pub struct PartitionChange<'a> {
     pub elr_enabled: bool,
     /// Whether the last known ELR may have more than the last leader.
     pub remembers_replicas: bool,
+    /// See [`FeaturesImage::elects_by_witnesses`].
+    pub elects_by_witnesses: bool,
     /// Which leader is wanted.
     pub election: Election,
     /// The in-sync replicas that are wanted.
@@ -103,6 +109,7 @@ impl<'a> PartitionChange<'a> {
             min_isr,
             elr_enabled: features.elr_enabled(),
             remembers_replicas: features.remembers_replicas(),
+            elects_by_witnesses: features.elects_by_witnesses(),
             election: Election::Online,
             target_isr: partition.isr.clone(),
             target_leader_recovery_state: partition.leader_recovery_state,
@@ -132,6 +139,8 @@ impl<'a> PartitionChange<'a> {
             record.leader = elected.leader;
             if elected.unclean {
                 record.isr = Some(vec![elected.leader]);
+                let is_best = self.fallback.has_all_reports && self.fallback.best == Some(elected.leader);
+                record.is_partial_election = self.elects_by_witnesses && partition.replicas.len() > 1 && !is_best;
                 if partition.leader_recovery_state != LEADER_RECOVERING {
                     record.leader_recovery_state = LEADER_RECOVERING;
                 }
@@ -140,7 +149,11 @@ impl<'a> PartitionChange<'a> {
                 }
             } else if target_elr.contains(&elected.leader) {
                 target_isr = vec![elected.leader];
-                target_elr.retain(|replica| *replica != elected.leader);
+                // With `min.insync.replicas=1` the leader commits without the others.
+                target_elr.retain(|replica| *replica != elected.leader && self.keeps_eligible(&target_isr));
+            } else if self.elects_by_witnesses && !self.elr_enabled && !partition.has_leader() {
+                // The ISR has kept all members that were fenced together.
+                target_isr.retain(|replica| (self.is_acceptable_leader)(*replica));
             }
         }
 
@@ -203,8 +216,10 @@ impl<'a> PartitionChange<'a> {
 
         invariant!(replicas.contains(leader), "the new leader {leader} is no replica");
         invariant!(isr.contains(leader), "the new leader {leader} is not in the ISR {isr:?}");
+        invariant!(elr.is_empty() || self.keeps_eligible(isr), "the ISR {isr:?} commits without the ELR {elr:?}");
+        let is_unclean = self.election == Election::Unclean || self.fallback.witnessed == Some(*leader);
         invariant!(
-            wanted_isr.is_empty() || wanted_isr.contains(leader) || self.election == Election::Unclean,
+            wanted_isr.is_empty() || wanted_isr.contains(leader) || is_unclean,
             "a clean election prefers {leader} to the in-sync replicas {wanted_isr:?}"
         );
         let has_all_committed =
@@ -259,9 +274,9 @@ impl<'a> PartitionChange<'a> {
 
         // No in-sync or eligible replica can lead, so any other leader may lack records.
         // The fallback was chosen before this change, which may complete a reassignment.
-        let [best, unclean] =
-            [self.fallback.best, self.fallback.unclean].map(|it| it.filter(|id| replicas.contains(id)));
-        if let Some(leader) = best.filter(|_| self.empties_isr() && target_elr.is_empty()) {
+        let Fallback { best, witnessed, unclean, .. } = self.fallback;
+        let [best, witnessed, unclean] = [best, witnessed, unclean].map(|it| it.filter(|id| replicas.contains(id)));
+        if let Some(leader) = best.filter(|_| self.empties_isr() && target_elr.is_empty()).or(witnessed) {
             return Elected { leader, unclean: true };
         }
         if self.election == Election::Unclean
@@ -272,7 +287,7 @@ impl<'a> PartitionChange<'a> {
         clean(NO_LEADER)
     }
 
-    /// Whether no replica is in sync after the change. Without eligible leader replicas the last one stays in the ISR, unless it
+    /// Whether no replica is in sync after the change. Without eligible leader replicas the last ones stay in the ISR, unless they
     /// may have lost records.
     fn empties_isr(&self) -> bool {
         self.target_isr.is_empty()
@@ -291,9 +306,12 @@ impl<'a> PartitionChange<'a> {
         let leader = [after, before].into_iter().find(|state| state.has_leader()).map(|state| state.leader);
         // Without eligible leader replicas, the ISR keeps its last member for as long as it can.
         let last_in_sync = before.isr.first().copied().filter(|_| !self.elr_enabled);
-        let Some(first) = leader.or(last_in_sync).or(before.last_known_leader()) else { return Vec::new() };
+        let known = before.last_known_leader();
+        let earlier = if self.elects_by_witnesses { known.or(last_in_sync) } else { last_in_sync.or(known) };
+        let Some(first) = leader.or(earlier) else { return Vec::new() };
 
-        let has_all_committed = self.keeps_eligible(&after.isr) && !is_unclean;
+        let commits_nothing = self.keeps_eligible(&after.isr) || (self.elects_by_witnesses && !after.has_leader());
+        let has_all_committed = commits_nothing && !is_unclean;
         let forgotten = self.replica_with_loss.filter(|_| after.has_leader());
         let mut others = if self.remembers_replicas { after.replicas.clone() } else { Vec::new() };
         others.retain(|id| {
@@ -302,7 +320,7 @@ impl<'a> PartitionChange<'a> {
             before.counts_on(*id) && is_worth_remembering && !is_named && forgotten != Some(*id)
         });
 
-        let is_first_known = after.has_leader() || (!self.elr_enabled && !after.isr.is_empty());
+        let is_first_known = after.has_leader() || (!self.elr_enabled && after.isr == [first]);
         if others.is_empty() && is_first_known { Vec::new() } else { [vec![first], others].concat() }
     }
 }

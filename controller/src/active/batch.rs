@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use milena_metadata::{
     Context, Decision, MetadataImage, Operation, Response,
     decide::{ControllerVersions, LogReports, MutationQuotas},
@@ -18,6 +17,7 @@ use rand::{RngCore, rngs::SmallRng};
 use tokio::time::Instant;
 
 use super::late_copies::{self, LateCopies};
+use super::unclean_elections::UncleanElection;
 use crate::submit::{Answer, Request, SubmitError, Submitted, answer};
 
 /// A batch takes no further request once its records have so many bytes (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
@@ -101,8 +101,10 @@ fn may_overtake(operation: &Operation, waiting: &VecDeque<Request>, image: &Meta
 
 /// Whether the fencing of this registration is among the requests.
 pub(crate) fn awaits_fencing(waiting: &VecDeque<Request>, id: i32, epoch: i64) -> bool {
-    waiting.iter().any(|request| {
-        matches!(request.operation, Operation::FenceBroker { broker_id, broker_epoch } if (broker_id, broker_epoch) == (id, epoch))
+    waiting.iter().any(|request| match &request.operation {
+        Operation::FenceBroker { broker_id, broker_epoch } => (*broker_id, *broker_epoch) == (id, epoch),
+        Operation::FenceBrokers(brokers) => brokers.contains(&(id, epoch)),
+        _ => false,
     })
 }
 
@@ -124,11 +126,12 @@ pub(crate) struct Batch {
     term: u64,
     pub(crate) records: Vec<u8>,
     pub(crate) answers: Vec<(Response, Answer)>,
+    pub(crate) elections: Vec<UncleanElection>,
 }
 
 impl Batch {
     fn new(applied: &MetadataImage, term: u64) -> Self {
-        Self { image: applied.clone(), term, records: Vec::new(), answers: Vec::new() }
+        Self { image: applied.clone(), term, records: Vec::new(), answers: Vec::new(), elections: Vec::new() }
     }
 
     /// A broker's heartbeat that changes nothing may be answered at once. Other answers wait until a majority has confirmed the leader.
@@ -154,20 +157,16 @@ impl Batch {
             answer(to, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));
             return;
         }
+        self.elections.extend(records.iter().filter_map(|record| UncleanElection::of(&self.image, record)));
         let offset = self.image.offset + records.len() as i64;
         self.image = self.image.apply(&records, offset, self.term as i32).0;
         self.records.extend(encoded);
         self.answers.push((response, to));
     }
-
-    /// The entry, and who waits for it.
-    pub(crate) fn into_parts(self) -> (Bytes, Vec<(Response, Answer)>) {
-        (self.records.into(), self.answers)
-    }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, UnregisterBrokerRequest};
@@ -192,7 +191,7 @@ mod tests {
         }
     }
 
-    fn registration(broker_id: i32) -> Record {
+    pub(crate) fn registration(broker_id: i32) -> Record {
         Record::RegisterBroker(RegisterBrokerRecord {
             broker_id,
             is_migrating_zk_broker: false,
@@ -208,7 +207,7 @@ mod tests {
         })
     }
 
-    fn forwarded(operation: Operation, sent_after: Instant) -> Request {
+    pub(crate) fn forwarded(operation: Operation, sent_after: Instant) -> Request {
         let answer = oneshot::channel().0;
         Request { operation, deadline: sent_after, answer, forwarded: true, sent_after: Some(sent_after) }
     }

@@ -6,6 +6,7 @@ mod forward;
 mod late_copies;
 mod sessions;
 mod spread;
+mod takeover;
 mod token_sweep;
 mod unclean_elections;
 pub(crate) mod writer;

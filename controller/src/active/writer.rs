@@ -7,7 +7,7 @@
 //! While another node leads, requests go there.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -33,13 +33,14 @@ use uuid::Uuid;
 use crate::{
     active::{
         balance::Balance,
-        batch::{Deciding, awaits_fencing, is_small},
+        batch::{Batch, Deciding, awaits_fencing, is_small},
         forward::Forwarder,
         late_copies::LateCopies,
         sessions::Sessions,
         spread::Spread,
+        takeover::{Released, Takeover},
         token_sweep::next_sweep,
-        unclean_elections::next_unclean_election,
+        unclean_elections::{ElectionLog, next_unclean_election},
     },
     aside::aside,
     changes::Published,
@@ -83,6 +84,7 @@ pub(crate) struct Writer {
     forwarder: Forwarder,
     spread: Spread,
     newest: Newest,
+    election_log: ElectionLog,
     late_copies: Arc<Mutex<LateCopies>>,
     /// When another node was last asked to lead because this one's disk is full.
     gave_way: Option<Instant>,
@@ -104,6 +106,7 @@ impl Writer {
             newest: Newest::default(),
             late_copies: Arc::new(Mutex::new(LateCopies::new(Instant::now()))),
             gave_way: None,
+            election_log: ElectionLog::default(),
             peers,
             node,
             published,
@@ -166,6 +169,7 @@ impl Writer {
     /// Decides as the leader of `term` until that ends; `false` when there will be no more requests.
     async fn lead(&mut self, term: u64) -> bool {
         *self.late_copies.lock() = LateCopies::new(Instant::now());
+        *self.log_reports.lock() = LogReports::default();
         let mut watch = self.node.watch();
         let image = self.published.image();
         let mut records = Vec::new();
@@ -185,6 +189,7 @@ impl Writer {
         if let Some((last_leader, heard)) = self.node.leader_heard.last() {
             sessions.silent_since(last_leader, heard, Instant::now());
         }
+        let mut takeover = Takeover::begin(&self.published.image(), Instant::now());
         let mut deaths =
             Deaths::new(Arc::clone(&self.peers), self.published.image().brokers.alive().map(|broker| broker.id));
         let mut balance = Balance::begin(&self.static_config, Instant::now());
@@ -199,6 +204,7 @@ impl Writer {
                     }
                     changed = watch.changed() => if changed { continue } else { return false },
                     () = at(sessions.next_end()) => {}
+                    () = at(takeover.next_check(Instant::now())) => {}
                     () = at(balance.next()) => {
                         let operation = balance.elect(Instant::now());
                         self.ask_itself(operation);
@@ -231,10 +237,12 @@ impl Writer {
             if self.gives_way_on_a_full_disk().await {
                 continue;
             }
-            self.keep_sessions(&mut sessions);
+            self.keep_sessions(&mut sessions, &mut takeover);
+            self.take_over(&mut takeover);
             let kraft_refusal = self.make_quorum_dynamic().await;
             self.write_batch(term, kraft_refusal).await;
         }
+        self.waiting.extend(takeover.take_registrations());
         true
     }
 
@@ -268,7 +276,7 @@ impl Writer {
     }
 
     /// Heartbeats that wait count before any silence does: this node may have been the one that stood still.
-    fn keep_sessions(&mut self, sessions: &mut Sessions) {
+    fn keep_sessions(&mut self, sessions: &mut Sessions, takeover: &mut Takeover) {
         let (now, image) = (Instant::now(), self.published.image());
         let is_registered = |id, epoch| image.brokers.get(id).is_some_and(|broker| broker.epoch == epoch);
         for request in &self.waiting {
@@ -276,18 +284,51 @@ impl Writer {
                 && is_registered(request.broker_id.0, request.broker_epoch)
             {
                 sessions.heard(request.broker_id.0, request.broker_epoch, now);
+                takeover.heard(request.broker_id.0);
             }
         }
         // The broker of a lone node sends no heartbeats. A node that has lost the broker role may still be registered.
         let is_lone = |id| id == self.node_id && self.peers.incarnation_id.is_some() && !self.node.has_company();
         let is_active = |id, epoch| is_registered(id, epoch) && image.brokers.is_unfenced(id) && !is_lone(id);
         for (broker_id, broker_epoch) in sessions.ended(now, is_active) {
-            if awaits_fencing(&self.waiting, broker_id, broker_epoch) {
+            if awaits_fencing(&self.waiting, broker_id, broker_epoch) || takeover.defers_fencing(broker_id) {
                 continue;
             }
             tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session is over");
             self.ask_itself(Operation::FenceBroker { broker_id, broker_epoch });
         }
+    }
+
+    /// Defers what would remove only some of the dead members of an ISR, and lets it go on when that is settled.
+    fn take_over(&mut self, takeover: &mut Takeover) {
+        let (now, image) = (Instant::now(), self.published.image());
+        takeover.defer_registrations(&mut self.waiting, &image, self.node_id, now);
+        if takeover.next_check(now).is_none() {
+            return;
+        }
+        if takeover.has_callers() {
+            // They send nothing else, and this node must not conclude that its port is out of reach.
+            *self.peers.last_called.lock() = now;
+        }
+
+        // Raft hears from the nodes long before their next heartbeats.
+        let running = self.running_nodes();
+        let runs = |id| {
+            running.contains(&id) && image.brokers.get(id).is_some_and(|it| self.peers.is_connected(it.incarnation_id))
+        };
+        let Some(Released { dead, registrations }) = takeover.release(&image, runs, now) else { return };
+        for (broker_id, broker_epoch) in &dead {
+            tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session is over");
+        }
+        if !dead.is_empty() {
+            self.ask_itself(Operation::FenceBrokers(dead));
+        }
+        self.waiting.extend(registrations);
+    }
+
+    /// This node, and those that respond to it as the leader of the quorum.
+    fn running_nodes(&self) -> BTreeSet<i32> {
+        self.node.living_others().iter().map(|node| node.id).chain([self.node_id]).collect()
     }
 
     /// Nobody waits for the answer. The request does not go on to the next active controller, which asks itself.
@@ -369,6 +410,13 @@ impl Writer {
         // These lists cost time for each member, and no small operation reads them.
         let controllers = if are_small { Vec::new() } else { self.node.registered_controllers() };
         let due = self.unregister_controllers(due, &controllers).await;
+        if !are_small {
+            self.log_reports.lock().observe(
+                self.env.clock.monotonic(),
+                self.broker_session_timeout,
+                self.running_nodes(),
+            );
+        }
         let deciding = Deciding {
             applied: self.published.image(),
             term,
@@ -397,12 +445,15 @@ impl Writer {
             }
             Err(error) => return tracing::error!("Requests were not decided: {error}"),
         };
-        let (records, answers) = batch.into_parts();
+        let Batch { records, answers, elections, .. } = batch;
         if records.is_empty() {
             return self.answer_without_records(Answers(answers)).await;
         }
-        match self.propose_batch(term, records).await {
-            Ok(offset) => self.spread.answer(self.node.living_others(), offset, Answers(answers)),
+        match self.propose_batch(term, records.into()).await {
+            Ok(offset) => {
+                self.spread.answer(self.node.living_others(), offset, Answers(answers));
+                self.election_log.write(elections, self.env.clock.monotonic());
+            }
             error => Answers(answers).send(&error),
         }
     }

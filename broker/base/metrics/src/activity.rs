@@ -46,6 +46,9 @@ pub struct Activity {
     /// At most 1,000 partitions without a leader that were in a log dir which this broker does not find, by topic. The client may
     /// describe the topics.
     pub without_log_dir: Vec<(String, i32)>,
+    /// At most 1,000 partitions that wait for offline replicas although another one runs: topic, index, and the awaited brokers.
+    /// The client may describe the topics.
+    pub waiting: Vec<(String, i32, Vec<i32>)>,
     /// Whether this broker has lately refused a read because nothing confirms that it still leads.
     pub refuses_reads: bool,
     /// Why this broker cannot connect to a leader that it follows, by the leader's id.

@@ -259,7 +259,8 @@ kinds! {
     VOTER_DOWN "voter-down" Warning {
         title: "A controller does not follow the quorum",
         consequence: "The quorum survives one failure less.",
-        cure: "Start this controller. If it runs, read its log, and check the way to its controller port.",
+        cure: "Start this controller. If it runs, read its log, and check the way to its controller port. If it has a new \
+            metadata disk and is listed as an observer, run remove-controller and then add-controller.",
     }
     TOO_FEW_VOTERS "too-few-voters" Warning {
         title: "The cluster has fewer than three controllers",
@@ -296,6 +297,12 @@ kinds! {
         cure: "Start the nodes that are down, or repair the network. Do not restart this broker: it cannot start \
             without a quorum. With unconfirmed.leader.reads.enable=true, brokers answer in the next outage as Apache \
             Kafka does. A broker that is cut off then returns outdated offsets, and consumers process records twice.",
+    }
+    ELECTION_WAITING "election-waiting" Error {
+        title: "Partitions wait for an offline replica before they elect a leader",
+        consequence: "That replica may have acknowledged records that the running ones lack.",
+        cure: "Start that broker with all its disks. If you cannot, run the command. It elects the best present log of \
+            every partition without a leader, and gives those records up. A replica that returns later sets them aside.",
     }
     LOG_DIR_MISSING "log-dir-missing" Error {
         title: "Partitions without a leader were in a log dir that is missing",

@@ -12,7 +12,6 @@ use milena_storage::LogDir;
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 use parking_lot::Mutex;
-use uuid::Uuid;
 
 /// In the metadata log dir: the metadata that a release gave to Kafka. Beside a guard it means that the release is unfinished.
 pub(crate) const RELEASED: &str = "milena-released";
@@ -31,6 +30,11 @@ impl Home {
         Self { disk: Arc::clone(disk), path: path.to_owned(), separate: Mutex::new(separate) }
     }
 
+    /// A new node of several hears the id only after it has formatted its directories.
+    pub(crate) fn learn_cluster_id(&self, id: &str) -> io::Result<()> {
+        self.change_separate(|meta| _ = meta.cluster_id.get_or_insert_with(|| id.to_owned()))
+    }
+
     /// Guards this directory and the log dirs. After a failure the next start tries again.
     pub(crate) fn guard(&self, node: &ReplicaNode) {
         if let Err(error) = self.try_to_guard(node) {
@@ -40,22 +44,20 @@ impl Home {
 
     fn try_to_guard(&self, node: &ReplicaNode) -> io::Result<()> {
         remove_file(&*self.disk, &self.path.join(RELEASED))?;
-        let directories = node.replicas.directories();
-        if let Some(dir) = &mut *self.separate.lock() {
-            let unformatted = || meta_beside(directories.get(0).id, node.id, Some(node.cluster_id.clone()));
-            let meta = dir.meta_properties().cloned().unwrap_or_else(unformatted);
-            if !meta.is_guarded {
-                dir.write_meta_properties(MetaProperties { is_guarded: true, ..meta }).map_err(io::Error::other)?;
-            }
-        }
-        directories.change_meta_properties(|meta| meta.is_guarded = true).map_err(io::Error::other)
+        self.change_separate(|meta| meta.is_guarded = true)?;
+        node.replicas.directories().change_meta_properties(|meta| meta.is_guarded = true).map_err(io::Error::other)
     }
-}
 
-/// `meta.properties` for a separate metadata log dir that has none. Its id follows from that of the first log dir.
-pub(crate) fn meta_beside(first_log_dir: Uuid, node_id: i32, cluster_id: Option<String>) -> MetaProperties {
-    let directory_id = Some(Uuid::from_u128(first_log_dir.as_u128() ^ 1));
-    MetaProperties { version: 1, is_guarded: false, cluster_id, node_id: Some(node_id), directory_id, other: [].into() }
+    fn change_separate(&self, change: impl FnOnce(&mut MetaProperties)) -> io::Result<()> {
+        let Some(dir) = &mut *self.separate.lock() else { return Ok(()) };
+        let Some(mut meta) = dir.meta_properties().cloned() else { return Ok(()) };
+        change(&mut meta);
+        if dir.meta_properties() == Some(&meta) {
+            Ok(())
+        } else {
+            dir.write_meta_properties(meta).map_err(io::Error::other)
+        }
+    }
 }
 
 /// Removes a file durably, if it exists.

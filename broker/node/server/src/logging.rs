@@ -5,6 +5,7 @@
 //! the dots: `KAFKA_LOG4J_ROOT_LOGLEVEL` for the root, `KAFKA_LOG4J_LOGGERS=kafka=INFO,kafka.request.logger=WARN` for
 //! what is below it. A call site whose level is shut costs one load.
 
+pub(crate) mod isr;
 pub(crate) mod leaders;
 pub mod lifecycle;
 mod loggers;

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use crate::client_metrics::ClientMetrics;
 use crate::kafka_guard::Home;
 use crate::kept_security;
+use crate::logging::isr::IsrLog;
 use crate::logging::{leaders, lifecycle};
 use crate::node::Node;
 
@@ -29,6 +30,7 @@ pub(crate) async fn apply_all(
     mut stop: watch::Receiver<bool>,
 ) {
     log_new_credentials(&ScramImage::default(), &node.image().scram);
+    let mut isr_log = IsrLog::default();
     loop {
         let retry = async {
             node.replicas.has_waiting_logs().await;
@@ -70,6 +72,7 @@ pub(crate) async fn apply_all(
         }
         node.counters.on_metadata(node.id, &change.delta);
         leaders::log_changes(node.id, &change.delta.topics);
+        isr_log.write(node.id, &change.delta, node.clock.monotonic());
         let (now, offset, credentials) = (node.now(), change.image.offset, node.image().scram.clone());
         node.replicas.apply(&change.delta, change.image, now).await;
         node.controller.put_in_force(offset);

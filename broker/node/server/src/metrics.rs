@@ -62,9 +62,7 @@ impl Counters {
                 else {
                     continue;
                 };
-                let was_safe =
-                    before.isr.iter().chain(&before.elr).chain(&before.adding_replicas).any(|id| *id == after.leader);
-                self.unclean_elections.add((after.has_leader() && !was_safe).into());
+                self.unclean_elections.add(before.is_unclean_leader(after.leader).into());
                 if after.leader == node_id {
                     self.isr_shrinks.add(before.isr.iter().any(|id| !after.isr.contains(id)).into());
                     self.isr_expands.add(after.isr.iter().any(|id| !before.isr.contains(id)).into());

@@ -253,6 +253,7 @@ impl Log {
         &mut self,
         cut: impl FnOnce(&mut Self) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
+        self.remove_synced_mark()?;
         self.reader.note_cut();
         let result = cut(self);
         self.reader.note_cut();

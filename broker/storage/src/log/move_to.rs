@@ -78,6 +78,7 @@ impl Log {
         self.segments = segments;
         self.snapshots = snapshots.collect();
         self.place = Arc::clone(&future.place);
+        self.is_marked_synced = false;
 
         // Everything was synced there. A sync or a cleaning that is under way is about the old files.
         self.unsynced = UnsyncedFiles::default();

@@ -3,13 +3,16 @@
 //! Kafka elects the last known leader then, whatever is left of its log. Here the partition waits until every replica has
 //! reported its log or its loss, and the best log leads. It does not wait for an absent replica that a reassignment is adding and
 //! that was never in sync. If the last in-sync and eligible replicas have all lost their logs, any other copy may be the best one,
-//! so the partition waits for that replica too, and for missing log dirs. `docs/replication.md` has the rule and its limits.
+//! so the partition waits for that replica too, and for missing log dirs.
+//!
+//! After a session, *witnesses* can end the wait for absent replicas. A witness had all committed records, and nothing is known against
+//! its log. `docs/replication.md` has the rules and their limits.
 
 use milena_protocol::{LeaderEpoch, Offset};
 use uuid::Uuid;
 
 use crate::image::{MetadataImage, PartitionRegistration};
-use crate::log_report::{LogReport, Loss};
+use crate::log_report::{LogReport, Loss, Trust};
 use crate::partition_change::Fallback;
 
 use super::Context;
@@ -23,6 +26,8 @@ pub(super) struct Candidates<'a> {
     replicas: Vec<Candidate<'a>>,
     last_leader: Option<i32>,
     all_can_report: bool,
+    /// All replicas that run have reported, and the others have had a session to return.
+    is_settled: bool,
 }
 
 struct Candidate<'a> {
@@ -33,6 +38,8 @@ struct Candidate<'a> {
     is_directory_online: bool,
     /// It was in sync or eligible when the last record was committed.
     had_all_committed: bool,
+    /// The same, or a reassignment is adding it and it has been in sync at some time.
+    may_have_all_committed: bool,
     /// A reassignment is adding it, and it has never been in sync.
     is_newcomer: bool,
 }
@@ -75,7 +82,7 @@ impl<'a> Candidates<'a> {
     ) -> Self {
         let image = context.image;
         if partition.has_leader() {
-            return Self { replicas: Vec::new(), last_leader: None, all_can_report: true };
+            return Self { replicas: Vec::new(), last_leader: None, all_can_report: true, is_settled: false };
         }
 
         // An added replica is also remembered if it has left the ISR long ago.
@@ -89,6 +96,7 @@ impl<'a> Candidates<'a> {
             is_active: is_active(*id),
             is_directory_online: is_directory_online(image, partition, *id),
             had_all_committed: had_all_committed(*id),
+            may_have_all_committed: partition.counts_on(*id),
             is_newcomer: image.features.remembers_replicas() && partition.is_newcomer(*id),
         };
         // A broker that Kafka left out of sync may be gone for good, so no election waits for its report.
@@ -105,12 +113,21 @@ impl<'a> Candidates<'a> {
                 .is_some_and(|it| reports.any(|report| report.tail.disproves(&it.tail, partition.leader_epoch - 1)))
         };
         let last_leader = partition.last_known_leader().filter(|id| !has_older_copy(id));
-        Self { replicas, last_leader, all_can_report: all_can_report(image, partition) }
+
+        // Milena cannot vouch for what a log has acknowledged under Kafka.
+        let is_settled = |replica: &Candidate<'_>| {
+            context.log_reports.is_settled(image, topic_id, index, replica.id)
+                && !image.brokers.get(replica.id).is_some_and(|it| image.is_left_by_kafka(it))
+        };
+        let is_settled = image.features.elects_by_witnesses() && replicas.iter().all(is_settled);
+        Self { replicas, last_leader, all_can_report: all_can_report(image, partition), is_settled }
     }
 
     /// The choices for an election.
     pub(super) fn fallback(&self) -> Fallback {
-        Fallback { best: self.best(), unclean: self.best_available() }
+        let has_all_reports = self.replicas.iter().all(|replica| replica.report.is_some());
+        let witnessed = if has_all_reports { None } else { self.witnessed() };
+        Fallback { best: self.best(), has_all_reports, witnessed, unclean: self.best_available() }
     }
 
     /// A running replica that has lost its log. Only an operator's request elects it while another replica may have records.
@@ -150,6 +167,41 @@ impl<'a> Candidates<'a> {
         ranked.iter().find(|(replica, rank)| rank == highest && replica.may_lead()).map(|(replica, _)| replica.id)
     }
 
+    /// Returns the replica to elect although others are absent, if there are enough witnesses.
+    ///
+    /// A power cut takes only the end of a log. So a witness that lacks a committed record ranks below each witness that has all.
+    fn witnessed(&self) -> Option<i32> {
+        if !self.is_settled || self.has_lost_metadata() {
+            return None;
+        }
+
+        let witnesses = || self.replicas.iter().filter(|replica| self.is_witness(replica));
+        let has_synced = witnesses().filter_map(|witness| witness.report).any(|report| report.trust == Trust::Synced);
+        let is_complete_absent = self.replicas.iter().any(|it| it.may_have_all_committed && it.report.is_none());
+        let survives_one_power_cut = witnesses().count() >= 2 && !is_complete_absent;
+        if !(has_synced || survives_one_power_cut) {
+            return None;
+        }
+
+        let vouched = &witnesses().max_by_key(|witness| self.rank(witness))?.report?.tail;
+        let containing =
+            self.replicas.iter().filter(|it| it.report.is_some_and(|report| report.tail.contains(vouched)));
+        let order = |it: &&Candidate<'_>| (self.rank(it), self.is_witness(it), it.may_lead());
+        containing.rev().max_by_key(order).filter(|best| best.may_lead()).map(|best| best.id)
+    }
+
+    fn is_witness(&self, replica: &Candidate<'_>) -> bool {
+        let Some(own) = replica.report else { return false };
+        let mut reports = self.replicas.iter().filter_map(|other| other.report);
+        let is_stale =
+            reports.any(|it| it.tail.has_committed_beyond(&own.tail) || it.tail.disproves(&own.tail, own.leader_epoch));
+        replica.had_all_committed && own.loss.is_none() && own.trust >= Trust::Intact && !is_stale
+    }
+
+    fn has_lost_metadata(&self) -> bool {
+        self.replicas.iter().any(|replica| replica.loss() == Some(Loss::Metadata))
+    }
+
     /// The best choice among the replicas that can lead now.
     fn best_available(&self) -> Option<i32> {
         let order = |replica: &&Candidate<'_>| {
@@ -171,7 +223,7 @@ impl<'a> Candidates<'a> {
 
     /// The last known leader, unless it has lost records, or the metadata that names it may be older than the logs.
     fn last_leader(&self) -> Option<&Candidate<'a>> {
-        if self.replicas.iter().any(|replica| replica.loss() == Some(Loss::Metadata)) {
+        if self.has_lost_metadata() {
             return None;
         }
         self.replicas.iter().find(|replica| Some(replica.id) == self.last_leader && replica.loss().is_none())

@@ -45,7 +45,7 @@ pub(super) fn decide(context: &Context<'_>, request: &BrokerHeartbeatRequest) ->
             State::Unfenced => unfence(context, broker),
             State::ControlledShutdown => begin_controlled_shutdown(context, broker),
             State::ShutdownNow if present == State::Fenced => Vec::new(),
-            State::Fenced | State::ShutdownNow => fence_records(context, broker),
+            State::Fenced | State::ShutdownNow => fence_records(context, &[broker]),
         });
     }
     let response = BrokerHeartbeatResponse::default()
@@ -55,12 +55,11 @@ pub(super) fn decide(context: &Context<'_>, request: &BrokerHeartbeatRequest) ->
     answer(records, response)
 }
 
-/// The broker has not been heard of for too long. Nothing happens when it is fenced or has another epoch by now.
-pub(super) fn fence(context: &Context<'_>, broker_id: i32, broker_epoch: i64) -> Decision {
-    let records = match current_registration(context.image, broker_id, broker_epoch) {
-        Some(broker) if !broker.fenced => fence_records(context, broker),
-        _ => Vec::new(),
-    };
+/// These brokers, each with its epoch, have been silent for too long. One that is fenced or has another epoch by now is left out.
+pub(super) fn fence(context: &Context<'_>, brokers: &[(i32, i64)]) -> Decision {
+    let registered = brokers.iter().filter_map(|(id, epoch)| current_registration(context.image, *id, *epoch));
+    let unfenced: Vec<_> = registered.filter(|broker| !broker.fenced).collect();
+    let records = if unfenced.is_empty() { Vec::new() } else { fence_records(context, &unfenced) };
     Decision { records, response: Response::FenceBroker }
 }
 
@@ -114,11 +113,14 @@ fn unfence(context: &Context<'_>, broker: &BrokerRegistration) -> Vec<Record> {
     records
 }
 
-fn fence_records(context: &Context<'_>, broker: &BrokerRegistration) -> Vec<Record> {
-    let mut records = partition_changes(context, BrokerEvent::Leaves(broker.id));
-    let mut change = BrokerRegistrationChangeRecord::new(broker.id, broker.epoch);
-    change.fenced = 1;
-    records.push(Record::BrokerRegistrationChange(change));
+fn fence_records(context: &Context<'_>, brokers: &[&BrokerRegistration]) -> Vec<Record> {
+    let ids: Vec<i32> = brokers.iter().map(|broker| broker.id).collect();
+    let mut records = partition_changes(context, BrokerEvent::Leave(&ids));
+    for broker in brokers {
+        let mut change = BrokerRegistrationChangeRecord::new(broker.id, broker.epoch);
+        change.fenced = 1;
+        records.push(Record::BrokerRegistrationChange(change));
+    }
     records
 }
 
@@ -126,7 +128,7 @@ fn begin_controlled_shutdown(context: &Context<'_>, broker: &BrokerRegistration)
     let mut change = BrokerRegistrationChangeRecord::new(broker.id, broker.epoch);
     change.in_controlled_shutdown = 1;
     let mut records = vec![Record::BrokerRegistrationChange(change)];
-    records.extend(partition_changes(context, BrokerEvent::Leaves(broker.id)));
+    records.extend(partition_changes(context, BrokerEvent::Leave(&[broker.id])));
     records
 }
 
@@ -136,7 +138,7 @@ fn directories_offline(context: &Context<'_>, broker: &BrokerRegistration, offli
     if newly.is_empty() {
         return Vec::new();
     }
-    let mut records = partition_changes_where(context, BrokerEvent::Leaves(broker.id), |partition| {
+    let mut records = partition_changes_where(context, BrokerEvent::Leave(&[broker.id]), |partition| {
         partition.directory(broker.id).is_some_and(|dir| newly.contains(&dir))
     });
     let online: Vec<_> = broker.log_dirs.iter().copied().filter(|dir| !newly.contains(dir)).collect();

@@ -1,5 +1,7 @@
 //! Who leads after a broker came, went or changed (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
 
+use std::slice;
+
 use crate::image::{MetadataImage, PartitionRegistration, TopicImage};
 use crate::partition_change::{Election, PartitionChange};
 use crate::record::{PartitionChangeRecord, Record};
@@ -10,25 +12,27 @@ use super::best_log::{Candidates, all_can_report};
 
 /// What happened to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum BrokerEvent {
-    /// It leaves its ISRs: fenced, stopping or unregistered.
-    Leaves(i32),
+pub(super) enum BrokerEvent<'a> {
+    /// These brokers leave their ISRs together: they are fenced, or stop.
+    Leave(&'a [i32]),
     /// It comes back and may lead what has no leader.
     Returns(i32),
     /// It had stopped without saying so: what it had not synced may be gone.
     StoppedUncleanly(i32),
 }
 
-impl BrokerEvent {
-    fn broker(self) -> i32 {
-        let (BrokerEvent::Leaves(id) | BrokerEvent::Returns(id) | BrokerEvent::StoppedUncleanly(id)) = self;
-        id
+impl BrokerEvent<'_> {
+    fn brokers(&self) -> &[i32] {
+        match self {
+            BrokerEvent::Leave(ids) => ids,
+            BrokerEvent::Returns(id) | BrokerEvent::StoppedUncleanly(id) => slice::from_ref(id),
+        }
     }
 
     /// Whether the event can change this partition.
     fn concerns(self, partition: &PartitionRegistration) -> bool {
         match self {
-            BrokerEvent::Leaves(id) => partition.isr.contains(&id),
+            BrokerEvent::Leave(ids) => partition.isr.iter().any(|id| ids.contains(id)),
             BrokerEvent::Returns(_) => !partition.has_leader(),
             BrokerEvent::StoppedUncleanly(id) => partition.isr.contains(&id) || partition.elr.contains(&id),
         }
@@ -36,30 +40,27 @@ impl BrokerEvent {
 }
 
 /// The changes of partitions that follow from the event.
-pub(super) fn partition_changes(context: &Context<'_>, event: BrokerEvent) -> Vec<Record> {
+pub(super) fn partition_changes(context: &Context<'_>, event: BrokerEvent<'_>) -> Vec<Record> {
     partition_changes_where(context, event, |_| true)
 }
 
 /// The same for the partitions that also satisfy `also`.
 pub(super) fn partition_changes_where(
     context: &Context<'_>,
-    event: BrokerEvent,
+    event: BrokerEvent<'_>,
     also: impl Fn(&PartitionRegistration) -> bool,
 ) -> Vec<Record> {
     let image = context.image;
-    let is_active = |replica: i32| match event {
-        BrokerEvent::Leaves(id) | BrokerEvent::StoppedUncleanly(id) if id == replica => false,
-        BrokerEvent::Returns(id) if id == replica => true,
-        _ => image.brokers.is_active(replica),
-    };
+    let returns = matches!(event, BrokerEvent::Returns(_));
+    let is_active =
+        |replica: i32| if event.brokers().contains(&replica) { returns } else { image.brokers.is_active(replica) };
     let mut records = Vec::new();
     for topic in image.topics.iter() {
         // As in Kafka, the return of any broker is an occasion for unclean elections.
-        let is_for_all = matches!(event, BrokerEvent::Returns(_)) && unclean_leader_election_enabled(context, topic);
-        let mut concerned: Vec<(i32, &PartitionRegistration)> = if is_for_all {
-            topic.partitions.iter().map(|(index, partition)| (*index, &**partition)).collect()
-        } else {
-            topic.partitions_on(event.broker()).collect()
+        let is_for_all = returns && unclean_leader_election_enabled(context, topic);
+        let mut concerned: Vec<(i32, &PartitionRegistration)> = match event.brokers() {
+            [id] if !is_for_all => topic.partitions_on(*id).collect(),
+            _ => topic.partitions.iter().map(|(index, partition)| (*index, &**partition)).collect(),
         };
         concerned.retain(|(_, partition)| event.concerns(partition) && also(partition));
         if concerned.is_empty() {
@@ -77,8 +78,8 @@ pub(super) fn partition_changes_where(
             if unclean_allowed {
                 change.election = Election::Unclean;
             }
-            if let BrokerEvent::Leaves(id) | BrokerEvent::StoppedUncleanly(id) = event {
-                change.target_isr.retain(|replica| *replica != id);
+            if !returns {
+                change.target_isr.retain(|replica| !event.brokers().contains(replica));
             }
             // Without eligible leader replicas, only the reports of logs end an empty ISR.
             if let BrokerEvent::StoppedUncleanly(id) = event

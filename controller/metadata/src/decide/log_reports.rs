@@ -2,6 +2,7 @@
 //! next active controller gets them too.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use uuid::Uuid;
 
@@ -13,11 +14,31 @@ use super::Operation;
 /// The reports that the active controller has received: at most one for each replica.
 #[derive(Debug, Clone, Default)]
 pub struct LogReports {
-    /// By topic id, partition and broker, with the broker's epoch.
-    by_replica: BTreeMap<(Uuid, i32, i32), (i64, LogReport)>,
+    /// By topic id, partition and broker.
+    by_replica: BTreeMap<(Uuid, i32, i32), Received>,
+    /// When the process of each node was last known to run.
+    last_seen: BTreeMap<i32, Duration>,
+    /// The monotonic clock at the last [`LogReports::observe`].
+    now: Duration,
+    /// What has happened up to this time is a session ago.
+    session_ago: Option<Duration>,
+}
+
+#[derive(Debug, Clone)]
+struct Received {
+    report: LogReport,
+    broker_epoch: i64,
+    /// When it arrived for the first time.
+    since: Duration,
 }
 
 impl LogReports {
+    /// Notes the time, and the nodes whose processes run. A broker may run for minutes before it reports, while it recovers its logs.
+    pub fn observe(&mut self, now: Duration, session: Duration, running: impl IntoIterator<Item = i32>) {
+        (self.now, self.session_ago) = (now, now.checked_sub(session));
+        self.last_seen.extend(running.into_iter().map(|id| (id, now)));
+    }
+
     /// Remembers the reports in an operation. Call it with every operation, before that is decided on `image`.
     pub fn note(&mut self, image: &MetadataImage, operation: &Operation) {
         match operation {
@@ -26,13 +47,14 @@ impl LogReports {
                 for report in LogReport::all_in(request).into_iter().flatten() {
                     if report.is_current(image, broker_id, broker_epoch) {
                         let replica = (report.topic_id, report.partition_id, broker_id);
-                        self.by_replica.insert(replica, (broker_epoch, report));
+                        let since = self.current(image, replica).map_or(self.now, |known| known.since);
+                        self.by_replica.insert(replica, Received { report, broker_epoch, since });
                     }
                 }
             }
             // The first comes regularly. The second may give a broker a replica again whose log it has deleted.
             Operation::ElectUncleanLeaders | Operation::AlterPartitionReassignments { .. } => {
-                self.by_replica.retain(|(.., id), (epoch, report)| report.is_current(image, *id, *epoch));
+                self.by_replica.retain(|(.., id), it| it.report.is_current(image, *id, it.broker_epoch));
             }
             _ => {}
         }
@@ -40,7 +62,18 @@ impl LogReports {
 
     /// The report of a replica, if it still holds.
     pub(super) fn get(&self, image: &MetadataImage, topic_id: Uuid, index: i32, replica: i32) -> Option<&LogReport> {
-        let (broker_epoch, report) = self.by_replica.get(&(topic_id, index, replica))?;
-        report.is_current(image, replica, *broker_epoch).then_some(report)
+        self.current(image, (topic_id, index, replica)).map(|received| &received.report)
+    }
+
+    /// Whether a replica has had its session: its report is that old, or it has none, and its broker has been down for that long.
+    pub(super) fn is_settled(&self, image: &MetadataImage, topic_id: Uuid, index: i32, replica: i32) -> bool {
+        match self.current(image, (topic_id, index, replica)) {
+            Some(received) => Some(received.since) <= self.session_ago,
+            None => !image.brokers.is_unfenced(replica) && self.last_seen.get(&replica).copied() <= self.session_ago,
+        }
+    }
+
+    fn current(&self, image: &MetadataImage, replica: (Uuid, i32, i32)) -> Option<&Received> {
+        self.by_replica.get(&replica).filter(|it| it.report.is_current(image, replica.2, it.broker_epoch))
     }
 }

@@ -74,6 +74,7 @@ pub use bootstrap::{bootstrap_records, common_levels, formatted_records};
 pub use change_tier::{ChangeTier, TierChange};
 pub use log_reports::LogReports;
 pub use mutation_quota::MutationQuotas;
+pub use register_broker::replaces_incarnation;
 pub use topic_name::{
     InvalidTopicName, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name,
 };
@@ -150,6 +151,8 @@ macro_rules! operations {
             CordonLogDirs { broker_id: i32, broker_epoch: i64, cordoned: Vec<Uuid> },
             /// A broker has not been heard of for its session timeout; decided by the controller itself.
             FenceBroker { broker_id: i32, broker_epoch: i64 },
+            /// The same for several brokers with their epochs, which leave each ISR in one change. It is never forwarded.
+            FenceBrokers(Vec<(i32, i64)>),
             /// Removes expired delegation tokens; decided by the controller itself.
             RemoveExpiredTokens,
             /// A broker changes what the metadata says about remote storage.
@@ -296,7 +299,10 @@ fn decide_within(context: &Context<'_>, operation: Operation, allowance: &mut Al
         }
         Operation::AssignReplicasToDirs { request, .. } => assign_replicas_to_dirs::decide(context, &request),
         Operation::AlterPartition { version, request } => alter_partition::decide(context, version, &request),
-        Operation::FenceBroker { broker_id, broker_epoch } => broker_heartbeat::fence(context, broker_id, broker_epoch),
+        Operation::FenceBroker { broker_id, broker_epoch } => {
+            broker_heartbeat::fence(context, &[(broker_id, broker_epoch)])
+        }
+        Operation::FenceBrokers(brokers) => broker_heartbeat::fence(context, &brokers),
         Operation::UnregisterBroker { request, .. } => unregister_broker::decide(context, &request),
         Operation::UnregisterController { request, .. } => unregister_controller::decide(context, &request),
         Operation::AllocateProducerIds { request, .. } => allocate_producer_ids::decide(context, &request),

@@ -120,5 +120,6 @@ fn new_partition(
         directories,
         eligible_leader_replicas: None,
         last_known_elr: None,
+        partial_election_epoch: -1,
     })
 }

@@ -34,13 +34,7 @@ pub(super) fn decide(context: &Context<'_>, request: &BrokerRegistrationRequest)
 fn register(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Result<(Vec<Record>, i64), ResponseError> {
     let image = context.image;
     let id = request.broker_id.0;
-    // The deciding node's own broker can only be a successor: it registers from the process that decides.
-    let of_milena = image.brokers.get(id).filter(|existing| !image.is_left_by_kafka(existing));
-    if id != context.node_id && of_milena.is_some_and(|existing| is_duplicate(existing, request)) {
-        return Err(ResponseError::DuplicateBrokerRegistration);
-    }
-    check_directories(image, request)?;
-    check_features(image, request)?;
+    check(image, context.node_id, request)?;
 
     let mut records = Vec::new();
     let mut record = RegisterBrokerRecord {
@@ -79,15 +73,33 @@ fn register(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Resul
             record.fenced = existing.fenced;
             record.in_controlled_shutdown = existing.in_controlled_shutdown;
             record.cordoned_log_dirs.clone_from(&existing.cordoned_log_dirs);
-        } else {
-            let clean = existing.epoch == request.previous_broker_epoch;
-            let event = if clean { BrokerEvent::Leaves(id) } else { BrokerEvent::StoppedUncleanly(id) };
-            records.extend(partition_changes(context, event));
+        } else if existing.epoch != request.previous_broker_epoch {
+            records.extend(partition_changes(context, BrokerEvent::StoppedUncleanly(id)));
+        } else if !existing.fenced || image.is_left_by_kafka(existing) {
+            // A fenced broker is only in the ISRs of partitions without a leader, and may lead those.
+            records.extend(partition_changes(context, BrokerEvent::Leave(&[id])));
         }
     }
     let epoch = record.broker_epoch;
     records.push(Record::RegisterBroker(record));
     Ok((records, epoch))
+}
+
+/// Whether the controller `node_id` would accept this registration in the place of an earlier incarnation, which is then dead.
+pub fn replaces_incarnation(image: &MetadataImage, node_id: i32, request: &BrokerRegistrationRequest) -> bool {
+    image.brokers.get(request.broker_id.0).is_some_and(|existing| existing.incarnation_id != request.incarnation_id)
+        && check(image, node_id, request).is_ok()
+}
+
+fn check(image: &MetadataImage, node_id: i32, request: &BrokerRegistrationRequest) -> Result<(), ResponseError> {
+    // The deciding node's own broker can only be a successor: it registers from the process that decides.
+    let id = request.broker_id.0;
+    let of_milena = image.brokers.get(id).filter(|existing| !image.is_left_by_kafka(existing));
+    if id != node_id && of_milena.is_some_and(|existing| is_duplicate(existing, request)) {
+        return Err(ResponseError::DuplicateBrokerRegistration);
+    }
+    check_directories(image, request)?;
+    check_features(image, request)
 }
 
 /// Whether another broker with this id lives, on another disk.

@@ -233,6 +233,9 @@ impl PartitionRegistration {
             merged.leader = record.leader;
             merged.leader_epoch += 1;
         }
+        if record.is_partial_election {
+            merged.partial_election_epoch = merged.leader_epoch;
+        }
         if record.leader_recovery_state != -1 {
             merged.leader_recovery_state = record.leader_recovery_state;
         }

@@ -134,6 +134,13 @@ impl BrokersImage {
         })
     }
 
+    /// The offline replicas that a partition without a leader waits for: those that had all committed records, or else all.
+    pub fn awaited_by(&self, partition: &PartitionRegistration) -> Vec<i32> {
+        let offline = partition.replicas.iter().copied().filter(|id| self.is_replica_offline(partition, *id));
+        let (complete, others): (Vec<i32>, _) = offline.partition(|id| partition.counts_on(*id));
+        if complete.is_empty() { others } else { complete }
+    }
+
     /// The registration of a broker.
     pub fn get(&self, id: i32) -> Option<&Arc<BrokerRegistration>> {
         self.by_id.get(&id)

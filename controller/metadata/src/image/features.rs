@@ -32,9 +32,10 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 3 | tiered storage: the records `Tier` and `DeletedTier`, and the operation that writes them |
 /// | 4 | mirrors: the record `Mirror`, and the operation that writes it |
 /// | 5 | replicas compare their logs and heal each other: the request ReplicaCheck |
+/// | 6 | elections after an outage: dead brokers leave an ISR together, witnesses end a wait, and a partition records such an election |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
-pub const MILENA_VERSION_MAX: i16 = 5;
+pub const MILENA_VERSION_MAX: i16 = 6;
 /// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
@@ -130,6 +131,11 @@ impl FeaturesImage {
     /// Whether every broker compares its replicas with others, and gives them batches for healing.
     pub fn checks_replicas(&self) -> bool {
         self.milena_version() >= 5
+    }
+
+    /// Whether the dead members of an ISR leave it together, and an election may trust witnesses in place of absent replicas.
+    pub fn elects_by_witnesses(&self) -> bool {
+        self.milena_version() >= 6
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

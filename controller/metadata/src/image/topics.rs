@@ -55,11 +55,14 @@ pub struct PartitionRegistration {
     pub elr: Vec<i32>,
     /// The last known leader, and then the replicas that an election must remember although they are neither in sync nor eligible:
     ///
-    /// * those that would be eligible, but have crashed or lost their logs;
+    /// * those that had all committed records, but have crashed or lost their logs;
     /// * those that a reassignment is adding, and that have been in sync.
     ///
     /// It is empty while there is a leader and no such replica. Kafka has only [the leader](Self::last_known_leader) here.
     pub last_known_elr: Vec<i32>,
+    /// The leader epoch of the last unclean election that passed over a replica's log, or -1. A replica that is still in an earlier
+    /// epoch may have acknowledged records that the leader lacks.
+    pub partial_election_epoch: i32,
     /// The leader, or [`NO_LEADER`].
     pub leader: i32,
     /// [`crate::record::LEADER_RECOVERED`] or [`crate::record::LEADER_RECOVERING`].
@@ -101,6 +104,11 @@ impl PartitionRegistration {
         [&self.isr, &self.elr, &self.last_known_elr].into_iter().any(|replicas| replicas.contains(&replica))
     }
 
+    /// Whether the election of this replica counts as unclean in Kafka's metrics and logs.
+    pub fn is_unclean_leader(&self, leader: i32) -> bool {
+        leader >= 0 && !self.isr.iter().chain(&self.elr).chain(&self.adding_replicas).any(|id| *id == leader)
+    }
+
     /// Whether a reassignment is adding this replica, and it has never been in sync.
     pub fn is_newcomer(&self, replica: i32) -> bool {
         self.adding_replicas.contains(&replica) && !self.counts_on(replica)
@@ -129,6 +137,7 @@ impl PartitionRegistration {
             directories: self.directories.clone(),
             eligible_leader_replicas: unless_empty(&self.elr),
             last_known_elr: unless_empty(&self.last_known_elr),
+            partial_election_epoch: self.partial_election_epoch,
         }
     }
 }
@@ -149,6 +158,7 @@ impl From<&PartitionRecord> for PartitionRegistration {
             adding_replicas: record.adding_replicas.clone(),
             elr: record.eligible_leader_replicas.clone().unwrap_or_default(),
             last_known_elr: record.last_known_elr.clone().unwrap_or_default(),
+            partial_election_epoch: record.partial_election_epoch,
             leader: record.leader,
             leader_recovery_state: record.leader_recovery_state,
             leader_epoch: record.leader_epoch,
@@ -289,6 +299,7 @@ mod tests {
             adding_replicas: Vec::new(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),
+            partial_election_epoch: -1,
             leader: NO_LEADER,
             leader_recovery_state: 0,
             leader_epoch: 0,

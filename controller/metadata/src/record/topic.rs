@@ -13,6 +13,8 @@ pub const LEADER_RECOVERING: i8 = 1;
 pub const NO_LEADER: i32 = -1;
 /// `Leader` of a [`PartitionChangeRecord`] that leaves the leader as it is.
 pub const NO_LEADER_CHANGE: i32 = -2;
+/// The tag of [`PartitionRecord::partial_election_epoch`]. Kafka has no such field, and its tags are far below.
+const TAG_OF_PARTIAL_ELECTION: u32 = 127;
 
 /// A topic begins to exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,6 +108,8 @@ pub struct PartitionRecord {
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// The last members of the above after they became unclean; null when there are none.
     pub last_known_elr: Option<Vec<i32>>,
+    /// See [`crate::PartitionRegistration::partial_election_epoch`].
+    pub partial_election_epoch: i32,
 }
 
 impl PartitionRecord {
@@ -132,6 +136,8 @@ impl PartitionRecord {
         if let Some(replicas) = &self.last_known_elr {
             tagged.field_if(version >= 2, 2, |field| field.int32s(replicas));
         }
+        let epoch = self.partial_election_epoch;
+        tagged.field_if(epoch >= 0, TAG_OF_PARTIAL_ELECTION, |field| field.int32(epoch));
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>, version: u32) -> Result<Self, WireError> {
@@ -149,12 +155,14 @@ impl PartitionRecord {
             directories: if version >= 1 { reader.uuids()? } else { Vec::new() },
             eligible_leader_replicas: None,
             last_known_elr: None,
+            partial_election_epoch: -1,
         };
         reader.tagged_fields(|tag, field| {
             match (tag, version) {
                 (0, _) => record.leader_recovery_state = field.int8()?,
                 (1, 2..) => record.eligible_leader_replicas = field.nullable_int32s()?,
                 (2, 2..) => record.last_known_elr = field.nullable_int32s()?,
+                (TAG_OF_PARTIAL_ELECTION, _) => record.partial_election_epoch = field.int32()?,
                 _ => {}
             }
             Ok(())
@@ -188,6 +196,8 @@ pub struct PartitionChangeRecord {
     pub last_known_elr: Option<Vec<i32>>,
     /// The new log directories, in the order of the replicas.
     pub directories: Option<Vec<Uuid>>,
+    /// Whether the new leader comes from a [partial election](crate::PartitionRegistration::partial_election_epoch).
+    pub is_partial_election: bool,
 }
 
 impl PartitionChangeRecord {
@@ -207,6 +217,7 @@ impl PartitionChangeRecord {
             eligible_leader_replicas: None,
             last_known_elr: None,
             directories: None,
+            is_partial_election: false,
         }
     }
 
@@ -230,6 +241,7 @@ impl PartitionChangeRecord {
         if let Some(directories) = &self.directories {
             tagged.field_if(true, 8, |field| field.uuids(directories));
         }
+        tagged.field_if(self.is_partial_election, TAG_OF_PARTIAL_ELECTION, |field| field.boolean(true));
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>, version: u32) -> Result<Self, WireError> {
@@ -247,6 +259,7 @@ impl PartitionChangeRecord {
                 (6, 2..) => record.eligible_leader_replicas = field.nullable_int32s()?,
                 (7, 2..) => record.last_known_elr = field.nullable_int32s()?,
                 (8, 1..) => record.directories = field.nullable_uuids()?,
+                (TAG_OF_PARTIAL_ELECTION, _) => record.is_partial_election = field.boolean()?,
                 _ => {}
             }
             Ok(())

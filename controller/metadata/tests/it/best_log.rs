@@ -3,7 +3,7 @@
 use kafka_protocol::messages::ElectLeadersRequest;
 use milena_metadata::decide::LogReports;
 use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
-use milena_metadata::log_report::{LogReport, LogTail, Loss};
+use milena_metadata::log_report::{LogReport, LogTail, Loss, Trust};
 use milena_metadata::record::{AdoptedRecord, ConfigRecord, FeatureLevelRecord, NO_LEADER};
 use milena_metadata::{
     ConfigResourceType, MetadataImage, Operation, PartitionRegistration, Record, UNASSIGNED_DIRECTORY,
@@ -28,7 +28,7 @@ impl Cluster {
     fn log_report(&self, topic: &str, id: i32, (epochs, end): Log<'_>, loss: Option<Loss>) -> Operation {
         let (topic, tail) = (self.topic(topic), LogTail::new(end, epochs.iter().rev().copied()));
         let leader_epoch = topic.partitions[&0].leader_epoch;
-        let report = LogReport { topic_id: topic.id, partition_id: 0, leader_epoch, loss, tail };
+        let report = LogReport { topic_id: topic.id, partition_id: 0, leader_epoch, loss, tail, trust: Trust::Intact };
         let request = LogReport::request(id, self.image.brokers.get(id).unwrap().epoch, &[report]);
         Operation::AssignReplicasToDirs { version: 0, request }
     }

@@ -46,3 +46,5 @@ mod support;
 mod tiers;
 #[cfg(test)]
 mod topics;
+#[cfg(test)]
+mod witnesses;

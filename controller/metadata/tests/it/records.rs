@@ -44,6 +44,7 @@ fn partition() -> PartitionRecord {
         directories: vec![DIRECTORY, UNASSIGNED_DIRECTORY],
         eligible_leader_replicas: None,
         last_known_elr: None,
+        partial_election_epoch: -1,
     }
 }
 

@@ -60,6 +60,11 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
             let evidence = format!("broker {id} does not find the log dir of {topic}-{index}");
             seen.add(&kinds::LOG_DIR_MISSING, evidence, [tool("leader-election", options)]);
         }
+        for (topic, index, awaited) in &activity.waiting {
+            let evidence = format!("{topic}-{index} waits for broker {}", list(awaited));
+            let command = tool("leader-election", "--election-type unclean --all-topic-partitions");
+            seen.add(&kinds::ELECTION_WAITING, evidence, [command]);
+        }
         for listener in &activity.default_passwords {
             seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);
         }

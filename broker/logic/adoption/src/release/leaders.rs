@@ -20,6 +20,7 @@ pub(super) fn is_undecided(image: &MetadataImage, partition: &PartitionRegistrat
 }
 
 pub(super) fn take_leader(image: &MetadataImage, partition: &mut PartitionRecord) {
+    partition.partial_election_epoch = -1;
     let before = partition.clone();
     let mut eligible = partition.eligible_leader_replicas.take().unwrap_or_default();
     let last_known = partition.last_known_elr.take().unwrap_or_default().first().copied();
@@ -36,7 +37,9 @@ pub(super) fn take_leader(image: &MetadataImage, partition: &mut PartitionRecord
             eligible.extend(in_sync);
             eligible.sort_unstable();
             eligible.dedup();
-        } else if let Some(leader) = leader {
+        } else if let Some(leader) =
+            leader.or(last_known.filter(|id| eligible.contains(id))).or(eligible.first().copied())
+        {
             eligible = vec![leader];
         }
         partition.isr.clear();

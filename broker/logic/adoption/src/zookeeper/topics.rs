@@ -193,5 +193,6 @@ fn read_partition(partition_id: i32, replicas: Vec<i32>, state: Option<&KafkaZno
         partition_epoch,
         eligible_leader_replicas: None,
         last_known_elr: None,
+        partial_election_epoch: -1,
     })
 }

@@ -81,6 +81,7 @@ pub(crate) fn partition(replicas: &[i32], isr: &[i32]) -> PartitionRecord {
         directories: vec![UNASSIGNED_DIRECTORY; replicas.len()],
         eligible_leader_replicas: None,
         last_known_elr: None,
+        partial_election_epoch: -1,
     }
 }
 

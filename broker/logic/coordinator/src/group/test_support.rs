@@ -287,6 +287,7 @@ pub(crate) fn partition(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -
         partition_epoch: 0,
         eligible_leader_replicas: None,
         last_known_elr: None,
+        partial_election_epoch: -1,
     }
 }
 

@@ -39,6 +39,7 @@ fn partition(partition_id: i32) -> PartitionRecord {
         directories: Vec::new(),
         eligible_leader_replicas: None,
         last_known_elr: None,
+        partial_election_epoch: -1,
     }
 }
 

@@ -56,6 +56,7 @@ fn registration(leader: i32, leader_epoch: i32, partition_epoch: i32, isr: &[i32
         directories: vec![],
         eligible_leader_replicas: None,
         last_known_elr: None,
+        partial_election_epoch: -1,
     })
 }
 

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_metadata::log_report::{LogReport, LogTail, Loss};
+use milena_metadata::log_report::{LogReport, LogTail, Loss, Trust};
 use milena_metadata::{PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY};
 use milena_partition_core::log_tail;
 use milena_protocol::TopicPartition;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::Replicas;
 use super::missing::Others;
 use super::unreported::Scope;
+use super::{Partition, Replicas};
 
 /// The replicas whose logs were missing or too short or are in doubt, until they are in sync again. By topic id and index.
 ///
@@ -124,16 +124,30 @@ impl Replicas {
         }
 
         let (loss, leader_epoch) = (self.losses.get(topic_id, index), registration.leader_epoch);
-        let tail = match self.topics.load().get(&topic_id).and_then(|partitions| partitions.get(&index)) {
+        let (tail, trust) = match self.topics.load().get(&topic_id).and_then(|partitions| partitions.get(&index)) {
             // The only replica is elected without a report.
             Some(_) if registration.replicas.len() == 1 => return None,
             // A log that cannot be read may still have the most records.
             Some(partition) if partition.is_offline() || partition.is_retired() => return None,
             Some(partition) if partition.published().leader_epoch != leader_epoch => return None,
-            Some(partition) => log_tail(partition.reader()).with_high_watermark(partition.high_watermark()),
-            None if loss.is_some() => LogTail::default(),
+            Some(partition) => {
+                (log_tail(partition.reader()).with_high_watermark(partition.high_watermark()), self.trust(partition))
+            }
+            None if loss.is_some() => (LogTail::default(), Trust::Doubtful),
             None => return None,
         };
-        Some(LogReport { topic_id, partition_id: index, leader_epoch, loss, tail })
+        Some(LogReport { topic_id, partition_id: index, leader_epoch, loss, tail, trust })
+    }
+
+    fn trust(&self, partition: &Partition) -> Trust {
+        let key = (partition.topic_id, partition.topic_partition.partition);
+        let is_stale = self.is_doubted(key, partition.log_dir()) || self.older_logs.contains(key);
+        if is_stale || self.host.damage.get(key).is_some() || partition.reader().lost_from().is_some() {
+            Trust::Doubtful
+        } else if partition.is_marked_synced() {
+            Trust::Synced
+        } else {
+            Trust::Intact
+        }
     }
 }

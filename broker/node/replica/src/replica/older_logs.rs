@@ -2,7 +2,7 @@
 //! across a gap.
 //!
 //! Only the start that finds the loss can tell. So each log dir has a note of these logs until they are in sync, with a line for
-//! each: the topic's id, a space, and the partition. An outdated line costs only a second copy. It has no effect on elections.
+//! each: the topic's id, a space, and the partition. An outdated line costs only a second copy. Such a log is no witness in an election.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,6 +28,10 @@ struct State {
 }
 
 impl OlderLogs {
+    pub(super) fn contains(&self, key: Key) -> bool {
+        self.0.lock().logs.contains_key(&key)
+    }
+
     /// The replica is in sync, or has left this broker.
     pub(super) fn remove(&self, key: Key) {
         self.0.lock().logs.remove(&key);
@@ -48,13 +52,14 @@ impl Replicas {
         state.logs = state.noted.iter().filter(still_lags).map(|key| (*key, false)).collect();
     }
 
-    /// Adds those of these partitions that have records and a loss. Returns false if no log dir has taken the note.
+    /// Adds those of these partitions that have a loss. Returns false if no log dir has taken the note.
     pub(super) fn doubt_older_logs(&self, partitions: &[Arc<Partition>]) -> bool {
         for partition in partitions {
             let Some(registration) = self.registration(partition) else { continue };
             let key = (partition.topic_id, partition.topic_partition.partition);
-            if self.losses.contains(key.0, key.1) && partition.reader().size_in_bytes() > 0 && self.lags(&registration)
-            {
+            // An empty log matters only to an election.
+            let matters = partition.reader().size_in_bytes() > 0 || !registration.has_leader();
+            if self.losses.contains(key.0, key.1) && matters && self.lags(&registration) {
                 self.older_logs.0.lock().logs.entry(key).or_default();
             }
             self.tell_older_log(partition, &registration);

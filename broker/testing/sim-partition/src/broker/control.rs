@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
-use milena_metadata::log_report::LogReport;
+use milena_metadata::log_report::{LogReport, Trust};
 use milena_partition_core::{AlterPartition, AlterPartitionOutcome, Standing, log_tail};
 use milena_protocol::Timestamp;
 use rand::Rng;
@@ -66,7 +66,14 @@ impl Process {
         let topic = self.image.topics.by_name(TOPIC)?;
         let partition = topic.partitions.get(&0).filter(|partition| self.is_replica && !partition.has_leader())?;
         let tail = log_tail(&self.log.reader());
-        Some(LogReport { topic_id: topic.id, partition_id: 0, leader_epoch: partition.leader_epoch, loss: None, tail })
+        Some(LogReport {
+            topic_id: topic.id,
+            partition_id: 0,
+            leader_epoch: partition.leader_epoch,
+            loss: None,
+            tail,
+            trust: Trust::Intact,
+        })
     }
 
     pub(super) fn ask_controller(&self, message: Message, world: &mut World) {

@@ -17,9 +17,9 @@ use crate::replica::unreported::Scope;
 
 /// Time between repetitions, for each request that they need.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
-/// How long partitions wait for an election before the operator is warned, and the time between warnings.
+/// Time between two warnings of partitions that wait for an election.
 const WARN_EVERY: Duration = Duration::from_secs(30);
-/// The first warning comes sooner on a broker that misses a log dir: that does not mend itself.
+/// The first warning comes after two sessions, and sooner on a broker that misses a log dir: that does not mend itself.
 const WARN_OF_LOG_DIR_AFTER: Duration = Duration::from_secs(5);
 
 /// Remembers which reports were sent.
@@ -51,7 +51,7 @@ impl LogReporter {
             self.repeat_at = Some(now + REPEAT_EVERY * reports.len().div_ceil(PARTITIONS_MAX) as u32);
         }
         let misses_log_dir = reports.iter().any(|report| report.loss == Some(Loss::LogDir));
-        let patience = if misses_log_dir { WARN_OF_LOG_DIR_AFTER } else { WARN_EVERY };
+        let patience = if misses_log_dir { WARN_OF_LOG_DIR_AFTER } else { node.quorum.session_timeout * 2 };
         if *self.warn_at.get_or_insert(now + patience) <= now {
             self.warn_at = Some(now + WARN_EVERY);
             warn_of_missing_log_dir(node);
@@ -92,13 +92,12 @@ fn warn_of_waiting(node: &ReplicaNode, reports: &[LogReport]) {
         };
         count += 1;
         example.get_or_insert_with(|| format!("{}-{}", topic.name, report.partition_id));
-        offline
-            .extend(partition.replicas.iter().filter(|id| image.brokers.is_replica_offline(partition, **id)).copied());
+        offline.extend(image.brokers.awaited_by(partition));
     }
 
     let Some(example) = example else { return };
     tracing::warn!(
         target: "state.change.logger",
-        "Partitions wait for a leader: {count} on this broker, such as {example}. Their replicas on brokers {offline:?} are offline and may have records that the others lack. Start these brokers with all their disks, or give those records up with kafka-leader-election.sh --election-type unclean"
+        "Partitions wait for a leader: {count} on this broker, such as {example}. Their replicas on brokers {offline:?} are offline and may have acknowledged records that the others lack. Start these brokers with all their disks. To elect the best present logs and give those records up, run kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --all-topic-partitions"
     );
 }

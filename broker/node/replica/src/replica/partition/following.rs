@@ -108,7 +108,12 @@ impl Partition {
         });
         let Some((action, batches)) = opened else { return Ok(true) };
         if let Some(restart) = self.restart_instead_of(action)? {
-            let restart = |log: &mut Log| self.restart(log, restart, now, write_checkpoints);
+            let restart = |log: &mut Log| {
+                if matches!(action, FollowerAction::TruncateTo(_)) && self.has_missed_election(log) {
+                    self.truncate(log, log.log_start_offset(), now, &write_checkpoints)?;
+                }
+                self.restart(log, restart, now, write_checkpoints)
+            };
             crate::env::blocking(|| self.lend(&mut log, restart)).map_err(PartitionError::from)?;
             return Ok(true);
         }

@@ -56,7 +56,9 @@ impl Partition {
         // A new leader writes its epoch.
         let writes =
             pending.metadata.as_ref().is_some_and(|(it, _)| it.leader == self.host.id && it.leader_epoch > known_epoch);
-        let log = if writes { None } else { self.log.try_lock().ok() };
+        // The end of `flush.messages=1` removes a file.
+        let removes = self.is_marked_synced() && pending.config.as_ref().is_some_and(|(it, ..)| it.flush_messages > 1);
+        let log = if writes || removes { None } else { self.log.try_lock().ok() };
         pending.is_awaited = log.is_none();
         drop(pending);
 
@@ -78,7 +80,10 @@ impl Partition {
             self.config.store(Arc::clone(&config));
             log.set_config(config);
             log.set_producer_id_expiration_ms(producer_id_expiration_ms);
+            // A log that could not remove its mark must fail before it acknowledges without a sync.
+            self.on_log_changed(log);
             self.decide(log, |core, context| core.on_settings(settings, context));
+            self.request_synced_mark(log);
         }
         if let Some((registration, image)) = metadata
             && let Err(error) = self.lead_or_follow(log, &registration, &image)
@@ -136,6 +141,7 @@ impl Partition {
             self.host.in_sync_changes.add(self.weak(), change);
         }
         self.on_log_changed(log);
+        self.request_synced_mark(log);
 
         let now = self.published();
         let leader = now.followed_leader();

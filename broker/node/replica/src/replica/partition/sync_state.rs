@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug, Default)]
 pub(super) struct SyncState {
     is_requested: AtomicBool,
+    /// A copy of [`milena_storage::Log::is_marked_synced`] for readers without the append lock.
+    pub(super) is_marked: AtomicBool,
 }
 
 impl SyncState {

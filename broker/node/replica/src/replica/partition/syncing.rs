@@ -30,6 +30,38 @@ impl Partition {
         }
     }
 
+    /// Whether the replica has synced before each acknowledgement, also before the last crash.
+    pub fn is_marked_synced(&self) -> bool {
+        self.sync_state.is_marked.load(Ordering::Relaxed)
+    }
+
+    /// The next sync writes the mark. An idle partition would have none.
+    pub(super) fn request_synced_mark(&self, log: &Log) {
+        if self.deserves_synced_mark(log) {
+            self.request_commit();
+        }
+    }
+
+    /// An earlier release would not remove the mark, so it needs the feature level.
+    fn deserves_synced_mark(&self, log: &Log) -> bool {
+        log.lacks_synced_mark() && {
+            let image = self.host.newest_image();
+            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+            image.features.elects_by_witnesses()
+                && registration
+                    .is_some_and(|it| it.replicas.len() > 1 && it.has_leader() && it.isr.contains(&self.host.id))
+        }
+    }
+
+    /// Whether the log is older than an election that may have passed it over. Its checkpointed high watermark does not show how much
+    /// of it was acknowledged.
+    pub(super) fn has_missed_election(&self, log: &Log) -> bool {
+        let image = self.host.newest_image();
+        let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+        let has_records = log.log_start_offset() < log.log_end_offset();
+        has_records && registration.is_some_and(|it| log.position().last_epoch < it.partial_election_epoch)
+    }
+
     /// Truncates the log to `offset`, or to the start of the batch that holds it.
     ///
     /// `write_checkpoints` is called whenever a checkpointed offset has gone back. For [`Partition::recovery_point`] that is before
@@ -54,7 +86,9 @@ impl Partition {
         let (end, directory) = (log.log_end_offset(), self.directory());
         // The leader of a mirror moves an empty log to the source's start without its followers.
         let is_empty_mirror = log.config().mirror == MirrorPhase::Copying && log.log_start_offset() == end;
-        if offset >= end || is_empty_mirror || (offset >= self.high_watermark() && !directory.is_doubted()) {
+        let is_uncommitted =
+            offset >= self.high_watermark() && !directory.is_doubted() && !self.has_missed_election(log);
+        if offset >= end || is_empty_mirror || is_uncommitted {
             return self.cut(log, offset, write_checkpoints, |log| {
                 log.truncate_to(offset, now, Reason::Replication).map(drop)
             });
@@ -119,6 +153,7 @@ impl Partition {
         }
         let before = log.position();
         cut(log)?;
+        self.request_synced_mark(log);
 
         // After a crash, the old checkpoints would hide the records that come next, or take them for compacted.
         let after = log.position();
@@ -162,7 +197,12 @@ impl Commit for Partition {
         };
 
         self.with_log_blocking(|log| match synced {
-            Ok(synced) => log.on_synced(&synced, now),
+            Ok(synced) => {
+                log.on_synced(&synced, now);
+                if self.deserves_synced_mark(log) && let Err(error) = log.mark_synced() {
+                    tracing::warn!(target: "kafka.log.LogManager", "cannot mark {} as synced: {error}", self.topic_partition);
+                }
+            }
             Err(error) => {
                 tracing::error!(
                     target: "kafka.log.LogManager",

@@ -1,0 +1,148 @@
+//! Brokers that die together, and elections that stop waiting for an absent replica.
+
+use std::time::Duration;
+
+use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, MILENA_VERSION};
+use milena_metadata::log_report::Trust::{self, Doubtful, Intact, Synced};
+use milena_metadata::log_report::{LogReport, LogTail, Loss};
+use milena_metadata::record::{FeatureLevelRecord, NO_LEADER, decode_all, encode_all};
+use milena_metadata::{MetadataImage, Operation, Record};
+
+use crate::best_log::Outage;
+
+const SESSION: Duration = Duration::from_secs(9);
+
+/// A broker, and what it reports.
+type Report = (i32, LogTail, Trust, Option<Loss>);
+
+fn log(id: i32, end: i64, trust: Trust) -> Report {
+    (id, LogTail::new(end, [(0, 0)].into_iter()), trust, None)
+}
+
+/// A partition on brokers 1 to 4 with this ISR, whose members have died together. With and without ELR, for both minimums.
+fn outages(isr: &[i32]) -> Vec<Outage> {
+    let outage = |features_off: &[&str], min_isr| {
+        let mut outage = Outage::with_replicas(&[1, 2, 3, 4], features_off);
+        outage.set("min.insync.replicas", min_isr);
+        (1..=4).filter(|id| !isr.contains(id)).for_each(|id| outage.fence(id));
+        outage.0.run(Operation::FenceBrokers(isr.iter().map(|id| (*id, outage.epoch(*id))).collect()));
+        outage
+    };
+    ["1", "2"]
+        .into_iter()
+        .flat_map(|min| [outage(&[], min), outage(&[ELIGIBLE_LEADER_REPLICAS_VERSION], min)])
+        .collect()
+}
+
+impl Outage {
+    /// Returns the leader after these reports. The broker `running` does not report.
+    fn report_at(&mut self, now: Duration, reports: &[Report], running: Option<i32>) -> i32 {
+        self.0.log_reports.observe(now, SESSION, running);
+        let (topic_id, leader_epoch) = (self.0.topic("t").id, self.partition().leader_epoch);
+        for (id, tail, trust, loss) in reports.iter().cloned() {
+            let report = LogReport { topic_id, partition_id: 0, leader_epoch, loss, tail, trust };
+            let request = LogReport::request(id, self.epoch(id), &[report]);
+            let records = self.0.run(Operation::AssignReplicasToDirs { version: 0, request }).records;
+            assert_eq!(decode_all(&encode_all(&records)).unwrap(), records);
+        }
+        self.leader()
+    }
+}
+
+#[track_caller]
+fn check(isr: &[i32], reports: &[Report], expected: i32) {
+    for mut outage in outages(isr) {
+        for report in reports {
+            outage.restart(report.0);
+        }
+        assert_eq!(outage.report_at(SESSION, reports, None), NO_LEADER, "the others have a session");
+        assert_eq!(outage.report_at(SESSION * 2, reports, None), expected, "{:?}", outage.partition());
+
+        let snapshot = decode_all(&encode_all(&outage.0.image.records())).unwrap();
+        outage.0.image = MetadataImage::from_records(&snapshot, 0, 1);
+        let partition = outage.partition();
+        assert_eq!(partition.partial_election_epoch, if partition.has_leader() { partition.leader_epoch } else { -1 });
+    }
+}
+
+#[test]
+fn one_synced_witness_is_enough() {
+    check(&[1, 2, 3], &[log(2, 10, Synced)], 2);
+    check(&[1, 2, 3], &[log(2, 10, Synced), log(3, 12, Intact)], 3);
+    check(&[1, 2], &[log(3, 10, Synced)], NO_LEADER);
+}
+
+#[test]
+fn two_crashed_witnesses_are_enough_if_no_complete_replica_is_absent() {
+    check(&[1, 2], &[log(1, 4, Intact), log(2, 10, Intact)], 2);
+    check(&[1, 2], &[log(1, 4, Intact), log(2, 5, Intact), log(3, 8, Intact)], 3);
+    check(&[1, 2, 3], &[log(1, 10, Intact), log(2, 10, Intact)], NO_LEADER);
+    check(&[1], &[log(1, 10, Intact), log(2, 10, Intact)], NO_LEADER);
+}
+
+#[test]
+fn a_doubtful_or_incomplete_log_is_no_witness() {
+    check(&[1, 2], &[log(1, 10, Intact), log(2, 10, Doubtful)], NO_LEADER);
+    check(&[1, 2], &[log(1, 10, Intact), (2, LogTail::default(), Synced, Some(Loss::Log))], NO_LEADER);
+    let committed = log(3, 10, Intact).1.with_high_watermark(8);
+    check(&[1, 2], &[log(2, 4, Synced), (3, committed, Intact, None)], NO_LEADER);
+}
+
+#[test]
+fn no_witness_counts_after_a_loss_of_metadata() {
+    let replaced = (3, LogTail::default(), Doubtful, Some(Loss::Metadata));
+    check(&[1, 2], &[log(1, 10, Synced), log(2, 10, Synced), replaced], NO_LEADER);
+}
+
+#[test]
+fn a_later_epoch_that_diverges_from_the_witness_does_not_lead() {
+    let diverged = LogTail::new(20, [(1, 5), (0, 0)].into_iter());
+    check(&[1, 2], &[log(2, 10, Synced), (3, diverged, Intact, None)], 2);
+}
+
+#[test]
+fn a_broker_that_runs_is_awaited_however_long_it_recovers() {
+    for mut outage in outages(&[1, 2]) {
+        outage.restart(1);
+        let mut at = |sessions, running| outage.report_at(SESSION * sessions, &[log(1, 10, Synced)], running);
+        assert_eq!(
+            [at(1, Some(4)), at(100, Some(4)), at(100, None), at(101, None)],
+            [NO_LEADER, NO_LEADER, NO_LEADER, 1]
+        );
+    }
+}
+
+#[test]
+fn below_the_level_every_replica_is_awaited_and_nothing_is_recorded() {
+    for mut outage in outages(&[1, 2]) {
+        outage.0.apply(&[Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 5 })]);
+        outage.restart(1);
+        assert_eq!([1, 2].map(|it| outage.report_at(SESSION * it, &[log(1, 10, Synced)], None)), [NO_LEADER; 2]);
+        assert_eq!((outage.ask_for_unclean_election(), outage.partition().partial_election_epoch), (1, -1));
+    }
+}
+
+/// The broker with the new disk registered last, became the last leader, and was awaited for ever.
+#[test]
+fn a_new_disk_at_a_leader_or_a_follower_is_not_awaited() {
+    for (new, other) in [(1, 2), (2, 1)] {
+        for mut outage in outages(&[1, 2]) {
+            let reports = [log(other, 10, Intact), log(3, 2, Intact), log(4, 2, Intact)];
+            for report in &reports {
+                outage.restart(report.0);
+            }
+            outage.report_at(SESSION, &reports, None);
+            assert_eq!(outage.partition().last_known_leader(), Some(1));
+            assert_eq!((outage.report_loss(new, Loss::LogDir), outage.partition().partial_election_epoch), (other, -1));
+        }
+    }
+}
+
+#[test]
+fn a_witness_that_stopped_cleanly_leads_and_no_replica_stays_eligible_beside_its_commits() {
+    for (mut outage, elr) in outages(&[1, 2, 3]).into_iter().zip([&[][..], &[], &[1, 3], &[]]) {
+        outage.0.start_broker(2, 77, outage.epoch(2));
+        let partition = outage.partition();
+        assert_eq!((partition.leader, &*partition.isr, &*partition.elr), (2, &[2][..], elr));
+    }
+}
