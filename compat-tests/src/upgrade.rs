@@ -1,6 +1,8 @@
 //! `compat upgrade`: rolls a cluster under load from an earlier binary to the present one, back, and forward again. Then
 //! it raises the feature levels, and an earlier binary without these levels must be refused. In another cluster, a new replica copies
-//! from leaders of the earlier release.
+//! from leaders of the earlier release. Two more have a quorum of both releases.
+
+mod quorum;
 
 use std::path::PathBuf;
 
@@ -37,16 +39,26 @@ enum Case {
     Records,
     Groups,
     Reassignments,
+    EarlierLeader,
+    PresentLeader,
 }
 
 /// True if both kinds of clients get through it, and no move loses a record.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
-    let cases =
-        [("records", Case::Records), ("groups and transactions", Case::Groups), ("reassignments", Case::Reassignments)];
+    let cases = [
+        ("records", Case::Records),
+        ("groups and transactions", Case::Groups),
+        ("reassignments", Case::Reassignments),
+        ("quorum with an earlier leader", Case::EarlierLeader),
+        ("quorum with a present leader", Case::PresentLeader),
+    ];
     side_by_side::run("upgrade", &cases, None, |_, case| {
         let (earlier, present) = (Program::Milena(options.from.canonicalize()?), Program::milena(tools));
-        if *case == Case::Reassignments {
-            return reassignments::from_earlier(tools, &earlier);
+        match case {
+            Case::Reassignments => return reassignments::from_earlier(tools, &earlier),
+            Case::EarlierLeader => return quorum::run(&earlier, &earlier, &present),
+            Case::PresentLeader => return quorum::run(&earlier, &present, &earlier),
+            Case::Records | Case::Groups => {}
         }
 
         let has_groups = *case == Case::Groups;
@@ -114,11 +126,15 @@ fn highest_levels(nodes: &Nodes<'_>) -> Outcome<[i16; 4]> {
 
 /// Asks for the highest levels that node 1 supports.
 fn raise_level(nodes: &Nodes<'_>) -> Outcome {
+    raise(nodes, FEATURES.into_iter().zip(highest_levels(nodes)?))
+}
+
+fn raise(nodes: &Nodes<'_>, levels: impl IntoIterator<Item = (&'static str, i16)>) -> Outcome {
     let update = |(name, level)| {
         FeatureUpdateKey::default().with_feature(text(name)).with_max_version_level(level).with_upgrade_type(1)
     };
 
-    let updates = FEATURES.into_iter().zip(highest_levels(nodes)?).map(update).collect();
+    let updates = levels.into_iter().map(update).collect();
     let response = nodes.ask(1, 1, &UpdateFeaturesRequest::default().with_feature_updates(updates))?;
     if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}").into()) }
 }

@@ -29,7 +29,7 @@ impl Cluster {
     }
 
     /// Offsets and values of all records that a replica serves, or the first error.
-    fn served(&self, id: i32, topic: &str) -> Option<Result<Vec<(i64, String)>, i16>> {
+    pub(super) fn served(&self, id: i32, topic: &str) -> Option<Result<Vec<(i64, String)>, i16>> {
         let (mut found, mut next) = (Vec::new(), 0);
         loop {
             let mut request = fetch_request(next, "", 0);

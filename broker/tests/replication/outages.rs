@@ -32,8 +32,8 @@ impl Cluster {
     }
 }
 
-/// Kills all nodes and starts 1 and 2. Their registrations leave node 3 as the last known leader. It returns after `lose` has
-/// been applied to the directory of its log.
+/// Kills all nodes and starts 1 and 2. Node 3 has led last, and returns after `lose` has been applied
+/// to the directory of its log.
 fn check_last_leader_returns_after(keys: &str, lose: fn(&Path)) {
     let mut cluster = Cluster::start_with(&format!("broker.session.timeout.ms=3000\n{keys}"));
     cluster.create_topic(&[3, 1, 2]);

@@ -79,6 +79,7 @@ pub(crate) const PARTS: &[Part] = &[
                 "compat share-failover --rounds 3",
                 "compat streams-failover",
                 "simulate-nodes --seeds 5",
+                "simulate-nodes --seeds 36 --only outage-table",
             ]),
             // Not beside the clusters: their copies of the mounts would keep a disk that has lost its power.
             Run(&[

@@ -122,7 +122,9 @@ fn target(cluster: &Cluster) -> i32 {
 pub(crate) fn length(cluster: &Cluster, kind: Kind) -> Duration {
     match rand::random_range(0..10) {
         0 | 1 => up_to(SHORT_LENGTH_MAX),
-        2 | 3 if kind != Kind::Outage => cluster.world.patience() + up_to(USUAL_LENGTH_MAX),
+        // After an outage, the others then stop waiting for this node.
+        2 => cluster.world.patience() + up_to(USUAL_LENGTH_MAX),
+        3 if kind != Kind::Outage => cluster.world.patience() + up_to(USUAL_LENGTH_MAX),
         4..=6 => up_to(USUAL_LENGTH_MAX / 3),
         _ => up_to(USUAL_LENGTH_MAX),
     }

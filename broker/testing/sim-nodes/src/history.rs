@@ -25,12 +25,14 @@ pub(crate) struct History {
     read: BTreeMap<(i32, i64), Value>,
     /// Acknowledged with `acks=all`, and not taken by a fault since.
     pub(crate) batches: Vec<Batch>,
-    /// How many acknowledged records the application of a standby pair has found here at its last check.
-    pub(crate) standby_records: usize,
+    /// How many acknowledged records a standby pair or the table of outages has checked by itself.
+    pub(crate) other_writes: usize,
     /// The keys of the acknowledged records of the large partitions, by topic and offset. A key leaves before it is written again.
     pub(crate) large: BTreeMap<&'static str, BTreeMap<i64, Vec<u8>>>,
     /// The batches that a fault has left after a gap in every log that has them.
     pub(crate) after_gaps: Vec<Batch>,
+    /// The batches that a fault has left on only one machine.
+    pub(crate) last_copies: Vec<Batch>,
     /// How often a fault has taken something from a disk.
     pub(crate) damages: usize,
     /// The metadata may be older than the store, so that nobody can tell which batches are tiered.
@@ -58,7 +60,7 @@ pub(crate) struct History {
 impl History {
     /// How many acknowledged writes the checks look for.
     pub(crate) fn writes(&self) -> usize {
-        self.acknowledged.len() + self.standby_records
+        self.acknowledged.len() + self.other_writes
     }
 
     pub(crate) fn of(producing: usize) -> Self {

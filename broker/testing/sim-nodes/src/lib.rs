@@ -20,6 +20,7 @@ mod network;
 mod node;
 mod offsets;
 mod operator;
+mod outage_table;
 mod past;
 mod plain;
 mod process;

@@ -119,6 +119,8 @@ pub(crate) enum Kind {
     Scrubs,
     /// A disk flips a bit, zeroes a block, loses a segment or has a hole, or the store loses an object. It brings `scrubs`.
     Damage,
+    /// Instead of all other faults: one outage of three nodes, of which one stays away or gets a new disk. No seed draws it.
+    OutageTable,
     /// With `--mirror`: an operator pauses topics and resumes them.
     Pauses,
     /// With `--mirror`: an unclean election at the source takes records that the copy has.
@@ -274,6 +276,7 @@ impl World {
         let mut of_work = SmallRng::seed_from_u64(seed ^ (1 << 63));
         let is_drawn = |kind: &Kind| match kind {
             // These take no random number, so the rest of a world is the same with and without them.
+            Kind::OutageTable => false,
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
             Kind::SmallFetches => seed % 7 >= 4,
@@ -298,16 +301,18 @@ impl World {
         let has_restores = kinds.contains(&Kind::Restores);
         kinds.retain(|kind| !(choice.without.contains(kind) || has_restores && *kind == Kind::UnsyncedPowerCuts));
 
+        let is_table = kinds.contains(&Kind::OutageTable);
         let (nodes, brokers, voters) = match random.random_range(0..8) {
+            _ if is_table => (3, 3, 3),
             0 if !choice.mirror => (5, 5, 5),
             1 if !choice.mirror => (5, 4, 3),
             2 => (4, 4, 3),
             _ => (3, 3, 3),
         };
-        let quorum = if random.random() { Quorum::Fixed } else { Quorum::Dynamic };
+        let quorum = if random.random() || is_table { Quorum::Fixed } else { Quorum::Dynamic };
         let promised = [Crashes::Synced, Crashes::Killed, Crashes::OneMachine(random.random_range(1..=nodes))];
         let promised = promised[random.random_range(0..promised.len())];
-        let crashes = if kinds.contains(&Kind::UnsyncedPowerCuts) { Crashes::Unsynced } else { promised };
+        let crashes = if kinds.contains(&Kind::UnsyncedPowerCuts) || is_table { Crashes::Unsynced } else { promised };
 
         // Drawn in any case: leaving one kind out changes nothing else.
         let mut time = |kind, milliseconds_max: u64| {

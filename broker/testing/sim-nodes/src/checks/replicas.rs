@@ -16,7 +16,7 @@ use milena_replica::replica::partition::Partition;
 use milena_storage::batch_headers;
 use tokio::time::sleep;
 
-use super::stored::lies_aside_after_a_gap;
+use super::stored::rightly_lies_aside;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::{files, large, mirror, plain, produce, tiering, transactions};
 
@@ -205,7 +205,7 @@ impl Replica {
             assert!(
                 found.get(&batch.offset) == Some(&batch.crc)
                     || (batch.offset < start && tiered.binary_search(batch).is_ok())
-                    || lies_aside_after_a_gap(cluster, batch),
+                    || rightly_lies_aside(cluster, batch),
                 "the replica of {name} on broker {} lacks the acknowledged {batch:?}",
                 self.broker
             );

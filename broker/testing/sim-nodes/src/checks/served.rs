@@ -1,10 +1,10 @@
 //! Once all accidents are mended, every partition with a log has a leader, and consumers get every acknowledged batch that a
-//! copy has kept, unless it lies aside after a gap. No transaction stays open.
+//! copy has kept, unless it rightly lies aside. No transaction stays open.
 
 use milena_protocol::record_batch::batches;
 use tokio::time::sleep;
 
-use crate::checks::stored::lies_aside_after_a_gap;
+use crate::checks::stored::rightly_lies_aside;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::consume::{Isolation, Source, fetch};
 use crate::history::Batch;
@@ -20,7 +20,7 @@ pub(crate) async fn check(cluster: &Cluster) {
     }
 
     let (mut client, mut missing) = (produce::client(cluster.world.brokers), cluster.history.lock().batches.clone());
-    missing.retain(|batch| !lies_aside_after_a_gap(cluster, batch));
+    missing.retain(|batch| !rightly_lies_aside(cluster, batch));
     for partition in 0..PARTITIONS {
         let source = Source { partition, replica: None, isolation: Isolation::ReadUncommitted };
         let (mut offset, mut waited_since) = (0, process::now());

@@ -1,7 +1,8 @@
 //! No node removes the last copy of a record that was acknowledged with `acks=all`.
 //!
 //! Only a power cut or the operator may take it. This holds beyond `min.insync.replicas`: a record that one disk has kept
-//! through the loss of all power stays. It may lie aside only if a fault has left it after a gap in every log that has it.
+//! through the loss of all power stays. It may lie aside only if a fault has left it after a gap in every log that has it, or if
+//! power cuts have taken it from all other replicas, and these have then held an election without its replica.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use crate::cluster::Cluster;
 use crate::files::{log_dirs, segments};
 use crate::history::Batch;
 use crate::produce::{PARTITIONS, TOPIC};
+use crate::world::Crashes;
 use crate::{tiering, transactions};
 
 const PAUSE: Duration = Duration::from_secs(10);
@@ -44,7 +46,9 @@ pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
     check(cluster);
     damage();
     let (missing, after_gaps) = (missing(cluster), only_after_gaps(cluster));
+    let last_copies = if cluster.world.crashes == Crashes::Unsynced { last_copies(cluster) } else { Vec::new() };
     let mut history = cluster.history.lock();
+    history.last_copies.extend(last_copies);
     history.after_gaps.extend(after_gaps);
     history.batches.retain(|batch| !missing.contains(batch));
     history.damages += 1;
@@ -64,7 +68,7 @@ fn missing(cluster: &Cluster) -> Vec<Batch> {
             missing.retain(|batch| stored.binary_search(batch).is_err());
         }
     }
-    missing.retain(|batch| !lies_aside_after_a_gap(cluster, batch));
+    missing.retain(|batch| !rightly_lies_aside(cluster, batch));
     missing
 }
 
@@ -89,11 +93,27 @@ fn only_after_gaps(cluster: &Cluster) -> Vec<Batch> {
     after
 }
 
-/// Whether a fault has left this batch after a gap in every log, and a node has set it aside intact.
-pub(crate) fn lies_aside_after_a_gap(cluster: &Cluster, wanted: &Batch) -> bool {
-    if !cluster.history.lock().after_gaps.contains(wanted) {
-        return false;
-    }
+/// The batches that only one machine has.
+fn last_copies(cluster: &Cluster) -> Vec<Batch> {
+    let logs =
+        cluster.machines.iter().flat_map(|it| (0..PARTITIONS).map(|partition| log(&it.disk(), TOPIC, partition)));
+    let mut all: Vec<Batch> = logs.flatten().collect();
+    all.sort_unstable();
+    all.chunk_by(Batch::eq).filter(|copies| copies.len() == 1).map(|copies| copies[0]).collect()
+}
+
+/// Whether a node has set this batch aside intact, for one of the two reasons that allow it.
+pub(crate) fn rightly_lies_aside(cluster: &Cluster, wanted: &Batch) -> bool {
+    // While no node serves, the next check decides.
+    let had_partial_election = cluster.image().is_none_or(|image| {
+        image.topics.partition(TOPIC, wanted.partition).is_some_and(|it| it.partial_election_epoch >= 0)
+    });
+    let history = cluster.history.lock();
+    (history.after_gaps.contains(wanted) || (had_partial_election && history.last_copies.contains(wanted)))
+        && lies_aside(cluster, wanted)
+}
+
+pub(crate) fn lies_aside(cluster: &Cluster, wanted: &Batch) -> bool {
     cluster.machines.iter().any(|machine| {
         let disk = machine.disk();
         let lists = log_dirs(&cluster.world).iter().flat_map(|dir| aside::list(&disk, Path::new(dir)));

@@ -196,7 +196,7 @@ impl Application {
     /// Every promised record is in the primary, or among the `exported` keys.
     pub(super) async fn check_records(&self, primary: i32, exported: &BTreeSet<String>) {
         let mut missing: BTreeSet<&String> = self.promised.difference(exported).collect();
-        self.pair.cluster(primary).history.lock().standby_records = missing.len();
+        self.pair.cluster(primary).history.lock().other_writes = missing.len();
         for topic in TOPICS {
             for found in self.read(primary, topic).await {
                 missing.remove(&found.key);
