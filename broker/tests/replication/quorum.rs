@@ -176,3 +176,13 @@ fn nodes_of_format_version_5_keep_their_votes_and_their_records() {
     assert_eq!(directory_id(&cluster.metadata_dir(3)), directory_id(&cluster.log_dir(3)));
     cluster.until_run("verify");
 }
+
+/// The directory was taken for one of an earlier release, and got the id of the first log dir.
+#[test]
+fn a_log_dir_keeps_its_id_when_it_becomes_the_separate_metadata_disk() {
+    let mut cluster = Cluster::start_with(&format!("{SEPARATE}\nlog.dirs=DIR,DIR-metadata"));
+    let before = directory_id(&cluster.metadata_dir(1));
+    cluster.set(1, &format!("log.dirs={}", cluster.log_dir(1).display()));
+    cluster.restart(1);
+    assert_eq!(directory_id(&cluster.metadata_dir(1)), before);
+}

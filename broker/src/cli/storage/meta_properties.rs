@@ -92,7 +92,7 @@ fn escaped(value: &str) -> String {
 /// The keys that Kafka knows.
 impl fmt::Display for MetaProperties {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = self.0.iter().filter(|(key, _)| *key != INITIAL_CONTROLLERS);
+        let known = self.0.iter().filter(|(key, _)| *key != INITIAL_CONTROLLERS && !key.starts_with("milena.quorum."));
         let pairs: Vec<String> = known.map(|(key, value)| format!("{key}={value}")).collect();
         write!(formatter, "{{{}}}", pairs.join(", "))
     }

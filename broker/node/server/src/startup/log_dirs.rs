@@ -80,7 +80,9 @@ pub(super) async fn open(
     let (has_lost_metadata, known) = checked?;
     check_quorum(config, &**disk, &dirs, has_lost_metadata)?;
     let first_id =
-        dirs.first().filter(|dir| dir.path() == paths[0]).and_then(|dir| dir.meta_properties()?.directory_id);
+        dirs.first().filter(|dir| dir.path() == paths[0]).and_then(|dir| quorum_id::offered_by(dir.meta_properties()?));
+    let is_of_first =
+        quorum_id::is_of_first_log_dir(config, &**disk, separate_home.as_ref().and_then(LogDir::meta_properties))?;
     // Version 0 was left by a Kafka with ZooKeeper.
     let is_formatted = dirs.iter().filter_map(LogDir::meta_properties).any(|meta| meta.version > 0);
     let meeting = Meeting::find(config, disk, is_formatted).await?;
@@ -101,7 +103,12 @@ pub(super) async fn open(
                 path.display()
             );
         }
-        match format(&mut dir, config.node_id, cluster_id.as_deref(), |_| {}).map_err(LogDirError::from) {
+        if *path == config.metadata_log_dir && config.log_dirs.len() > 1 {
+            // It may leave `log.dirs` later. A full disk gets the key at a later startup.
+            _ = format(&mut dir, config.node_id, cluster_id.as_deref(), quorum_id::claim);
+        }
+        let adjust = if is_of_first && dir.meta_properties().is_none() { quorum_id::disclaim } else { |_: &mut _| {} };
+        match format(&mut dir, config.node_id, cluster_id.as_deref(), adjust).map_err(LogDirError::from) {
             Ok(id) => found.push(FoundDir { path: path.clone(), dir: Some((dir, id)) }),
             Err(error) if may_be_left_out(config, path, &error) => {
                 unusable.push((path, error));
@@ -123,10 +130,9 @@ pub(super) async fn open(
         separate_home = Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
     }
     if let Some(home) = &mut separate_home {
-        let is_of_first = quorum_id::is_of_first_log_dir(config, &**disk, home.meta_properties())?;
         format(home, config.node_id, cluster_id.as_deref(), |meta| match first_id {
             _ if !is_of_first => {
-                if has_lost_metadata && meta.directory_id != first_id {
+                if (has_lost_metadata || (has_run && config.is_one_of_several())) && meta.directory_id != first_id {
                     // As `--no-initial-controllers`. With this key, an earlier release takes the same id.
                     meta.other.entry(INITIAL_CONTROLLERS.to_owned()).or_default();
                 }
