@@ -264,24 +264,27 @@ async fn a_controller_that_may_joins_by_itself_also_with_a_new_disk() {
     wait_for("2 votes again", async || members(&first).await == (vec![1, 2], vec![])).await;
 }
 
-/// The quorum stayed joint and refused all further changes.
+/// As in Kafka, a change of one voter needs only a majority of the new voters.
 #[tokio::test]
 async fn the_next_leader_completes_an_interrupted_change_of_the_voters() {
-    let nodes = Node::named(2);
+    let nodes = Node::named(3);
     // A leader that has already noticed the silence does not begin the change.
-    let mut is_interrupted = false;
-    while !is_interrupted {
-        let both = join_all(nodes.iter().map(Node::start)).await;
-        decide(&both[0]).await;
-        let follower = usize::from(both[0].quorum().leader == Some(nodes[0].key()));
-        let leader = &both[1 - follower];
-        both[follower].shutdown().await;
-        assert!(!matches!(timeout(Duration::from_millis(200), nodes[follower].remove(leader)).await, Ok(Ok(()))));
-        leader.shutdown().await;
-        is_interrupted = !leader.has_settled_voters();
-    }
-    let both = join_all(nodes.iter().map(Node::start)).await;
-    wait_for("one voter is left", async || members(&both[0]).await.0.len() == 1).await;
+    let rest = loop {
+        let all = join_all(nodes.iter().map(Node::start)).await;
+        decide(&all[0]).await;
+        let leader = nodes.iter().position(|node| all[0].quorum().leader == Some(node.key())).unwrap();
+        let (stays, leaves) = ((leader + 1) % 3, (leader + 2) % 3);
+        all[stays].shutdown().await;
+        assert!(!matches!(timeout(Duration::from_millis(200), nodes[leaves].remove(&all[leader])).await, Ok(Ok(()))));
+        all[leaves].shutdown().await;
+        all[leader].shutdown().await;
+        if !all[leader].has_settled_voters() {
+            break [leader, stays];
+        }
+    };
+    let both = join_all(rest.map(|index| nodes[index].start())).await;
+    wait_for("two voters are left", async || both[1].has_settled_voters() && members(&both[1]).await.0.len() == 2)
+        .await;
 }
 
 /// It founded a new cluster when the disk of the only controller had been replaced.
