@@ -65,7 +65,7 @@ const BARE_CALLS: [&str; 9] = [
 ];
 
 /// The files that have such calls, how many, and what they touch.
-const WITHOUT_REASON: [(&str, usize, &str); 19] = [
+const WITHOUT_REASON: [(&str, usize, &str); 20] = [
     ("node/replica/src/store_access.rs", 1, "objects; it takes a reason"),
     ("node/replica/src/store_access/chunk.rs", 1, "the cache"),
     ("node/replica/src/replica/directories.rs", 2, "notes"),
@@ -79,6 +79,7 @@ const WITHOUT_REASON: [(&str, usize, &str); 19] = [
     ("src/cli/tools.rs", 1, "a link to the binary"),
     ("storage/src/log.rs", 1, "a snapshot"),
     ("storage/src/log/move_to.rs", 1, "a note"),
+    ("storage/src/log/synced_mark.rs", 1, "a note"),
     ("storage/src/log/tiered.rs", 1, "a snapshot"),
     ("storage/src/log_dir.rs", 1, "the marker of a clean stop"),
     ("storage/src/recovery/rebuild.rs", 1, "an index"),

@@ -121,6 +121,7 @@ pub struct Log {
     /// The records below may have been acknowledged without a sync, even if `flush.messages` is 1 now.
     syncs_each_from: Offset,
     is_marked_synced: bool,
+    was_corrupt: bool,
     last_flush_time: Timestamp,
     unsynced: UnsyncedFiles,
     /// Counts the truncations. A sync that began before one does not cover the records written after it.
@@ -198,6 +199,7 @@ impl Log {
             first_dirty_offset,
             syncs_each_from: loaded.log_end_offset,
             is_marked_synced: loaded.is_marked_synced,
+            was_corrupt: loaded.report.was_corrupt,
             last_flush_time: open.now,
             unsynced: UnsyncedFiles::default(),
             truncations: 0,

@@ -70,6 +70,8 @@ pub struct RecoveryReport {
     pub bytes_set_aside: u64,
     /// Those of them that were sound batches, and found no room there.
     pub bytes_without_room: u64,
+    /// More was cut than the beginning of one batch. A power cut can leave that, and so can a disk that has corrupted synced records.
+    pub was_corrupt: bool,
     /// Segments taken out because an earlier one was cut.
     pub removed_segments: usize,
     /// Index files made anew because they were missing or wrong.

@@ -268,7 +268,8 @@ impl Loader<'_> {
             unsynced,
             names_changed: self.names_changed,
             has_written_topic_id: self.has_written_topic_id,
-            is_marked_synced: listing.iter().any(|entry| entry.name == crate::partition_dir::SYNCED_MARK),
+            is_marked_synced: !self.report.was_corrupt
+                && listing.iter().any(|entry| entry.name == crate::partition_dir::SYNCED_MARK),
             report: self.report,
         })
     }

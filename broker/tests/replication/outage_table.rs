@@ -172,3 +172,23 @@ fn a_replica_that_missed_an_election_quarantines_what_two_power_cuts_have_taken(
     assert!(!aside.is_empty(), "nothing lies aside");
     table.cluster.until_printed(3, "The leader of two-leads-0 lacks the offsets 0 to");
 }
+
+/// Recovery cut the logs and left their marks, so one of them led without acknowledged records.
+#[test]
+fn logs_that_recovery_has_found_corrupt_are_no_witnesses() {
+    let mut table = Table::start();
+    table.kill_all();
+    for dir in [1, 2].map(|id| table.cluster.log_dir(id)) {
+        let segment = dir.join(format!("synced-0/{:020}.log", 0));
+        let mut bytes = fs::read(&segment).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        fs::write(segment, bytes).unwrap();
+        for name in ["replication-offset-checkpoint", "recovery-point-offset-checkpoint"] {
+            fs::write(dir.join(name), "0\n0\n").unwrap();
+        }
+    }
+    table.return_two(&TOPICS.map(|(name, ..)| name));
+    assert!(!table.cluster.log_dir(1).join("synced-0/milena-synced").exists());
+    assert!(table.cluster.log_dir(1).join("milena-logs.older").exists());
+    table.return_all();
+}

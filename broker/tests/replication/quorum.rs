@@ -182,7 +182,8 @@ fn nodes_of_format_version_5_keep_their_votes_and_their_records() {
 fn a_log_dir_keeps_its_id_when_it_becomes_the_separate_metadata_disk() {
     let mut cluster = Cluster::start_with(&format!("{SEPARATE}\nlog.dirs=DIR,DIR-metadata"));
     let before = directory_id(&cluster.metadata_dir(1));
-    cluster.set(1, &format!("log.dirs={}", cluster.log_dir(1).display()));
+    let log_dirs = format!("log.dirs={}", cluster.log_dir(1).display());
+    cluster.set(1, &log_dirs);
     cluster.restart(1);
     assert_eq!(directory_id(&cluster.metadata_dir(1)), before);
 }

@@ -16,6 +16,11 @@ impl Log {
         self.is_marked_synced
     }
 
+    /// Whether recovery has cut the log at corrupt bytes. It has then removed the mark.
+    pub fn was_corrupt(&self) -> bool {
+        self.was_corrupt
+    }
+
     /// Whether the configuration allows the mark, and the log lacks it.
     pub fn lacks_synced_mark(&self) -> bool {
         self.config.flush_messages <= 1 && !self.is_marked_synced && !self.is_offline

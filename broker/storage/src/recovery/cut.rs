@@ -2,9 +2,12 @@
 
 use std::ops::Range;
 
+use milena_protocol::record_batch::LOG_OVERHEAD;
+
 use super::Loader;
 use crate::aside::Shelf;
 use crate::error::DiskError;
+use crate::partition_dir::SYNCED_MARK;
 use crate::removal::{self, Reason};
 use crate::repair::sound_ranges;
 use crate::segment::{INDEX, LOG, Segment, TIME_INDEX, TRANSACTION_INDEX};
@@ -16,6 +19,13 @@ impl Loader<'_> {
         self.report.truncated_bytes += torn.end - torn.start;
         let sound = sound_ranges(&*file, torn.clone(), segment.base_offset()).map_err(DiskError::new("read", &path))?;
         let bytes: u64 = sound.iter().map(|range| range.end - range.start).sum();
+        let mut head = [u8::MAX; LOG_OVERHEAD];
+        file.read_at_most(&mut head, torn.start).map_err(DiskError::new("read", &path))?;
+        let [.., a, b, c, d] = head;
+        let batch_end = torn.start + LOG_OVERHEAD as u64 + u64::from(u32::from_be_bytes([a, b, c, d]));
+        if bytes > 0 || batch_end <= torn.end {
+            self.note_corruption()?;
+        }
         if bytes > 0 {
             match self.shelf().copy(segment, &sound) {
                 Ok(()) => self.report.bytes_set_aside += bytes,
@@ -35,6 +45,7 @@ impl Loader<'_> {
         self.report.removed_segments += 1;
         self.report.truncated_bytes += segment.size();
         if segment.size() > 0 {
+            self.note_corruption()?;
             // While the .log is there, the segment is found again.
             for suffix in [INDEX, TIME_INDEX, TRANSACTION_INDEX] {
                 self.remove(&format!("{:020}{suffix}", segment.base_offset()))?;
@@ -43,6 +54,17 @@ impl Loader<'_> {
             self.report.bytes_set_aside += segment.size();
         }
         self.remove_segment(segment, Reason::TornTail)
+    }
+
+    /// The mark goes before the evidence does.
+    fn note_corruption(&mut self) -> Result<(), DiskError> {
+        self.report.was_corrupt = true;
+        let path = self.open.dir.join(SYNCED_MARK);
+        if self.place.disk().exists(&path).map_err(DiskError::new("inspect", &path))? {
+            self.remove(SYNCED_MARK)?;
+            self.sync_dir()?;
+        }
+        Ok(())
     }
 
     fn shelf(&self) -> Shelf<'_> {

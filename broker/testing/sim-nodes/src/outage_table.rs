@@ -154,11 +154,14 @@ fn check_waiting(cluster: &Cluster, row: Row, has_power_cuts: bool) {
     for (topic, index) in TOPICS.into_iter().flat_map(|(topic, _)| (0..PARTITIONS).map(move |index| (topic, index))) {
         let partition = image.topics.partition(topic, index).expect("it was created");
         let end = |id| cluster.replica(id, topic, index).map(|it| it.reader().log_end_offset());
+        let is_sound = |id: &i32| cluster.replica(*id, topic, index).is_some_and(|it| !it.was_corrupt());
+        let witnesses = if has_power_cuts { [1, 2].into_iter().filter(is_sound).count() } else { 2 };
         let is_right = match row {
-            Row::TwoReturn => partition.has_leader() == (topic == SYNCED),
+            Row::TwoReturn => partition.has_leader() == (topic == SYNCED && witnesses > 0),
             _ if partition.has_leader() => true,
             // A log that is known to lack committed records is no witness.
-            Row::OneStoppedEarlier => has_power_cuts && topic != SYNCED && end(1) != end(2),
+            Row::OneStoppedEarlier if topic != SYNCED => witnesses < 2 || (has_power_cuts && end(1) != end(2)),
+            Row::OneStoppedEarlier => witnesses == 0,
             // Node 3 was the last in the ISR.
             _ => NODES.map(|id| partition.counts_on(id)) == [false, false, true],
         };

@@ -153,10 +153,13 @@ impl MetadataImage {
         } else {
             vec![self.topics.by_name(topic_name)?.id]
         };
+        // Without a leader nothing is committed, so the replicas stay complete under any minimum.
+        let clears_all = !self.features.elects_by_witnesses();
         for id in ids {
             self.topics.update(id, |topic| {
                 let with_elr = |partition: &PartitionRegistration| {
-                    !partition.elr.is_empty() || !partition.last_known_elr.is_empty()
+                    (clears_all || partition.has_leader())
+                        && !(partition.elr.is_empty() && partition.last_known_elr.is_empty())
                 };
                 let cleared: Vec<_> = topic
                     .partitions

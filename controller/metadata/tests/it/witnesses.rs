@@ -97,7 +97,17 @@ fn no_witness_counts_after_a_loss_of_metadata() {
 #[test]
 fn a_later_epoch_that_diverges_from_the_witness_does_not_lead() {
     let diverged = LogTail::new(20, [(1, 5), (0, 0)].into_iter());
-    check(&[1, 2], &[log(2, 10, Synced), (3, diverged, Intact, None)], 2);
+    check(&[2, 3], &[log(3, 10, Synced), (4, diverged, Intact, None)], 3);
+}
+
+#[test]
+fn a_new_minimum_during_an_outage_keeps_the_witnesses() {
+    for mut outage in outages(&[1, 2]) {
+        outage.restart(2);
+        outage.set("min.insync.replicas", "3");
+        let mut at = |sessions| outage.report_at(SESSION * sessions, &[log(2, 10, Synced)], None);
+        assert_eq!([at(1), at(2)], [NO_LEADER, 2]);
+    }
 }
 
 #[test]

@@ -61,6 +61,9 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
             seen.add(&kinds::LOG_DIR_MISSING, evidence, [tool("leader-election", options)]);
         }
         for (topic, index, awaited) in &activity.waiting {
+            if brokers.iter().flat_map(|it| &it.1.without_log_dir).any(|it| (&it.0, &it.1) == (topic, index)) {
+                continue;
+            }
             let evidence = format!("{topic}-{index} waits for broker {}", list(awaited));
             let command = tool("leader-election", "--election-type unclean --all-topic-partitions");
             seen.add(&kinds::ELECTION_WAITING, evidence, [command]);

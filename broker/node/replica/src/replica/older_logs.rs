@@ -52,7 +52,7 @@ impl Replicas {
         state.logs = state.noted.iter().filter(still_lags).map(|key| (*key, false)).collect();
     }
 
-    /// Adds those of these partitions that have a loss. Returns false if no log dir has taken the note.
+    /// Adds those of these partitions that have a loss, or were corrupt. Returns false if no log dir has taken the note.
     pub(super) fn doubt_older_logs(&self, partitions: &[Arc<Partition>]) -> bool {
         for partition in partitions {
             let Some(registration) = self.registration(partition) else { continue };
@@ -61,6 +61,9 @@ impl Replicas {
             let matters = partition.reader().size_in_bytes() > 0 || !registration.has_leader();
             if self.losses.contains(key.0, key.1) && matters && self.lags(&registration) {
                 self.older_logs.0.lock().logs.entry(key).or_default();
+            } else if partition.was_corrupt() && self.lags(&registration) {
+                // The rest of this log is no older copy, so its partition is not told.
+                self.older_logs.0.lock().logs.entry(key).or_insert(true);
             }
             self.tell_older_log(partition, &registration);
         }

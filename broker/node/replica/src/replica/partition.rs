@@ -487,6 +487,7 @@ impl Partition {
             return self.fail_log_dir(&format_args!("a write of {} failed", self.topic_partition));
         }
         self.sync_state.is_marked.store(log.is_marked_synced(), Ordering::Relaxed);
+        self.sync_state.was_corrupt.store(log.was_corrupt(), Ordering::Relaxed);
         let position = log.position();
         self.decide(log, |core, context| core.on_log(position, context));
         self.followers.on_log_end(self, position.log_end_offset);

@@ -35,6 +35,11 @@ impl Partition {
         self.sync_state.is_marked.load(Ordering::Relaxed)
     }
 
+    /// Whether this startup has cut the log at corrupt bytes.
+    pub fn was_corrupt(&self) -> bool {
+        self.sync_state.was_corrupt.load(Ordering::Relaxed)
+    }
+
     /// The next sync writes the mark. An idle partition would have none.
     pub(super) fn request_synced_mark(&self, log: &Log) {
         if self.deserves_synced_mark(log) {
