@@ -60,7 +60,8 @@ impl Leader {
                 },
                 None => None,
             };
-            match answer {
+            let is_of_follower = |answer: &Answer| matches!(answer, Answer::Quorum(quorum) if quorum.leader.map(|it| it.id) != leader.map(|it| it.id));
+            match answer.filter(|answer| !is_of_follower(answer)) {
                 None | Some(Answer::NotLeader { .. }) if left > ASK_AGAIN => sleep(ASK_AGAIN).await,
                 None | Some(Answer::NotLeader { .. }) => return Err(SubmitError::NotController { leader }),
                 Some(answer) => return Ok(answer),

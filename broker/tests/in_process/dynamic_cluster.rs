@@ -18,11 +18,10 @@ use crate::support::{self, milena, start, until_true};
 
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// Configures three combined nodes, and a fourth that is only a broker and knows only the third.
+/// Configures three combined nodes, and a fourth that is only a broker.
 fn four_nodes() -> Nodes {
     let mut nodes = support::nodes(3, Voters::Changeable, "");
-    let (broker, third) = (nodes.add_broker(), nodes.controller_address(3));
-    nodes.set(broker, &format!("controller.quorum.bootstrap.servers={third}"));
+    nodes.add_broker();
     nodes
 }
 
@@ -108,7 +107,7 @@ async fn a_controller_begins_no_quorum_on_an_empty_metadata_disk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
-    let nodes = four_nodes();
+    let mut nodes = four_nodes();
     let refused = start(&nodes, 1).await.expect_err("it is not formatted").to_string();
     assert!(refused.contains("milena storage format") && !refused.contains('\n'), "{refused}");
 
@@ -177,7 +176,9 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
     })
     .await;
 
-    // A broker that is told of one controller learns of the others.
+    // A broker that is told of one follower learns of the leader.
+    let follower = if second.node().controller.quorum().leader.is_some_and(|it| it.id == 2) { 3 } else { 2 };
+    nodes.set(4, &format!("controller.quorum.bootstrap.servers={}", nodes.controller_address(follower)));
     let fourth = start(&nodes, 4).await.unwrap();
     assert!(
         block_in_place(|| controllers(nodes.controller_port(2))).iter().all(|(id, _)| *id != 4),

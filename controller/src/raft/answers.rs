@@ -196,10 +196,14 @@ impl Answering for Answers {
                 let _ = timeout(Duration::from_millis(u64::from(timeout_ms)), self.published.reached(offset)).await;
                 Answer::Reached
             }
-            Request::DescribeQuorum if node.confirms_leadership().await => {
-                Answer::Quorum(node.quorum(self.clock.now()))
+            // Any controller names the voters to a new node. It names itself as the leader only with a majority.
+            Request::DescribeQuorum => {
+                let leader = node.watch().leader();
+                let is_in_doubt = leader == Some(node.member()) && !node.confirms_leadership().await;
+                let mut quorum = node.quorum(self.clock.now());
+                quorum.leader.take_if(|_| is_in_doubt);
+                Answer::Quorum(quorum)
             }
-            Request::DescribeQuorum => Answer::NotLeader { leader: node.watch().leader() },
             Request::ChangeVoter(request) => node.change_voter(&request).await,
             Request::Reverse => refused("it is no question"),
             Request::Move(_) => refused("it is starting"),
