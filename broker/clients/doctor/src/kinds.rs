@@ -123,7 +123,7 @@ kinds! {
         title: "A broker advertises an address that accepts no connection",
         consequence: "Clients connect at first, and then cannot produce or consume.",
         cure: "Put the host and port that clients use into advertised.listeners, and restart the broker. For a \
-            container, that is the published port.",
+            container, that is the published port. If the broker is only down, start it.",
     }
     ADVERTISED_LOCALHOST "advertised-localhost" Warning {
         title: "A broker advertises a loopback address",
