@@ -309,18 +309,21 @@ fn a_topics_unchanged_value_makes_no_record_and_a_brokers_does() {
 }
 
 #[test]
-fn a_new_min_insync_replicas_clears_who_was_eligible() {
-    let mut cluster = cluster();
-    cluster.stop_broker(1);
-    assert_eq!(cluster.topic("t").partitions[&0].elr, [1]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource(
-        4,
-        "",
-        &[("min.insync.replicas", 0, Some("2"))],
-    )]);
-    let decision = cluster.run(Operation::IncrementalAlterConfigs { version: 1, request });
-    assert!(matches!(decision.records.last(), Some(Record::ClearElr(record)) if record.topic_name.is_empty()));
-    assert!(cluster.topic("t").partitions[&0].elr.is_empty());
+fn a_new_min_insync_replicas_clears_who_was_eligible_beside_a_leader() {
+    let mut outage = crate::best_log::Outage::with_replicas(&[1, 2], &[]);
+    outage.set("min.insync.replicas", "2");
+    for (fenced, minimum, eligible) in [(2, "3", &[][..]), (1, "4", &[1])] {
+        outage.fence(fenced);
+        assert_eq!(outage.partition().elr, [fenced]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource(
+            4,
+            "",
+            &[("min.insync.replicas", 0, Some(minimum))],
+        )]);
+        let decision = outage.0.run(Operation::IncrementalAlterConfigs { version: 1, request });
+        assert!(matches!(decision.records.last(), Some(Record::ClearElr(record)) if record.topic_name.is_empty()));
+        assert_eq!(outage.partition().elr, eligible);
+    }
 }
 
 #[test]
