@@ -10,15 +10,24 @@ fn open(disk: &SimDisk, flush_messages: i64) -> Log {
     Opener { config: flushing_every(flush_messages), ..Opener::sim(disk) }.open()
 }
 
-/// Every power cut must leave this state, for a restart with `flush.messages=1`.
+/// Every power cut must leave this state, for a restart with `flush.messages=1`. Recovery removes the mark of a log with a corrupt tail.
 #[track_caller]
 fn check_after_power_cuts(disk: &SimDisk, is_marked: bool) {
     disk.sync_dir(Path::new("/")).and_then(|()| disk.sync_dir(Path::new("/data"))).unwrap();
+    let mut sound_logs = 0;
     for seed in 0..20 {
         let disk = disk.fork();
         disk.crash(Crash::Power(seed));
-        assert_eq!(open(&disk, 1).is_marked_synced(), is_marked, "seed {seed}");
+        let log = open(&disk, 1);
+        let expected = is_marked && !log.was_corrupt();
+        assert_eq!(log.is_marked_synced(), expected, "seed {seed}");
+        sound_logs += usize::from(!log.was_corrupt());
+        drop(log);
+
+        disk.crash(Crash::Power(seed));
+        assert_eq!(open(&disk, 1).is_marked_synced(), expected, "seed {seed}, second power cut");
     }
+    assert!(sound_logs > 0);
 }
 
 #[test]
