@@ -425,8 +425,14 @@ fn a_formatted_directory_is_taken_over_and_another_clusters_is_refused() {
     let (code, _, err) = outcome(&refused);
     assert_eq!((code, err.lines().count()), (1, 1), "{err}");
     assert!(err.contains(&format!("Expected AnotherClusterIdAltogt, but read {CLUSTER_ID}")), "{err}");
-    assert_eq!(stop(start(&node), "TERM").0, Some(143));
     assert_eq!(node.meta_properties("a"), formatted);
+
+    // Among several log dirs, the one with the metadata log gets one more key.
+    assert_eq!(stop(start(&node), "TERM").0, Some(143));
+    let keys = |text: String| -> std::collections::BTreeSet<String> {
+        text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
+    };
+    assert_eq!(keys(node.meta_properties("a").unwrap()), keys(formatted.unwrap() + "milena.quorum.directory=true"));
 }
 
 /// `nohup` ignores SIGHUP for its program, and a script ignores SIGINT for what stands before `&`. A broker that handled
