@@ -44,8 +44,12 @@ pub(crate) fn check(cluster: &Cluster) {
 /// Lets `damage` take records from a disk.
 pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
     check(cluster);
+    let quarantined = in_no_log(cluster);
     damage();
-    let (missing, after_gaps) = (missing(cluster), only_after_gaps(cluster));
+    // A batch that the damage has taken from its last log is lost, even if an earlier recovery has quarantined a copy.
+    let mut missing = in_no_log(cluster);
+    missing.retain(|batch| !quarantined.contains(batch) || !rightly_lies_aside(cluster, batch));
+    let after_gaps = only_after_gaps(cluster);
     let last_copies = if cluster.world.crashes == Crashes::Unsynced { last_copies(cluster) } else { Vec::new() };
     let mut history = cluster.history.lock();
     history.last_copies.extend(last_copies);
@@ -54,8 +58,14 @@ pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
     history.damages += 1;
 }
 
-/// The acknowledged batches that are neither on a disk nor in an object of a committed manifest.
 fn missing(cluster: &Cluster) -> Vec<Batch> {
+    let mut missing = in_no_log(cluster);
+    missing.retain(|batch| !rightly_lies_aside(cluster, batch));
+    missing
+}
+
+/// The acknowledged batches that are neither in a replica's log nor in an object of a committed manifest.
+fn in_no_log(cluster: &Cluster) -> Vec<Batch> {
     if cluster.history.lock().is_restoring {
         return Vec::new();
     }
@@ -68,7 +78,6 @@ fn missing(cluster: &Cluster) -> Vec<Batch> {
             missing.retain(|batch| stored.binary_search(batch).is_err());
         }
     }
-    missing.retain(|batch| !rightly_lies_aside(cluster, batch));
     missing
 }
 
