@@ -44,8 +44,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             };
             if is_member && machine.is_well() && voters.as_ref().is_some_and(|voters| voters.contains(&machine.id)) {
                 well_since.entry(machine.id).or_insert(now);
-            } else {
-                well_since.remove(&machine.id);
+            } else if well_since.remove(&machine.id).is_some() && cluster.nodes().next().is_none() {
+                // After an outage, the controller may fail before any broker has registered. Its successor needs another session.
+                well_since.clear();
             }
         }
         let mut times: Vec<Duration> = well_since.values().copied().collect();
