@@ -11,6 +11,7 @@ pub mod decide;
 pub mod delegation_token;
 pub mod group_config;
 pub mod image;
+pub mod integrity;
 pub mod later_keys;
 pub mod line_limit;
 pub mod log_report;

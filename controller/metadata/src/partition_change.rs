@@ -13,7 +13,8 @@ use uuid::Uuid;
 
 use crate::UNASSIGNED_DIRECTORY;
 use crate::image::{FeaturesImage, PartitionRegistration};
-use crate::reassignment::Reassignment;
+use crate::integrity::PartitionIntegrity;
+use crate::reassignment::{Reassignment, without};
 use crate::record::{LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord};
 
 /// The kind of a leader election.
@@ -28,12 +29,12 @@ pub enum Election {
 }
 
 /// The leaders to choose if no in-sync or eligible replica can lead.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fallback {
     /// Leads in any election, if the ISR and the ELR are empty.
     pub best: Option<i32>,
-    /// Whether `best` was compared with the logs of all replicas.
-    pub has_all_reports: bool,
+    /// The replicas with whose logs `best` and `witnessed` were not compared.
+    pub unreported: Vec<i32>,
     /// Leads in any election, even if an absent replica is still in sync or eligible.
     pub witnessed: Option<i32>,
     /// Leads in an unclean election. Without it the first acceptable replica does.
@@ -58,6 +59,8 @@ pub struct PartitionChange<'a> {
     pub remembers_replicas: bool,
     /// See [`FeaturesImage::elects_by_witnesses`].
     pub elects_by_witnesses: bool,
+    /// What is known against the replicas after the change; `None` unless [`FeaturesImage::records_integrity`].
+    pub integrity: Option<PartitionIntegrity>,
     /// Which leader is wanted.
     pub election: Election,
     /// The in-sync replicas that are wanted.
@@ -110,6 +113,7 @@ impl<'a> PartitionChange<'a> {
             elr_enabled: features.elr_enabled(),
             remembers_replicas: features.remembers_replicas(),
             elects_by_witnesses: features.elects_by_witnesses(),
+            integrity: features.records_integrity().then(|| partition.integrity.clone()),
             election: Election::Online,
             target_isr: partition.isr.clone(),
             target_leader_recovery_state: partition.leader_recovery_state,
@@ -139,8 +143,9 @@ impl<'a> PartitionChange<'a> {
             record.leader = elected.leader;
             if elected.unclean {
                 record.isr = Some(vec![elected.leader]);
-                let is_best = self.fallback.has_all_reports && self.fallback.best == Some(elected.leader);
-                record.is_partial_election = self.elects_by_witnesses && partition.replicas.len() > 1 && !is_best;
+                let passed_over = self.passed_over_by(elected.leader);
+                record.is_partial_election = self.elects_by_witnesses && !passed_over.is_empty();
+                self.integrity.iter_mut().for_each(|it| it.pass_over(&passed_over));
                 if partition.leader_recovery_state != LEADER_RECOVERING {
                     record.leader_recovery_state = LEADER_RECOVERING;
                 }
@@ -157,10 +162,14 @@ impl<'a> PartitionChange<'a> {
             }
         }
 
-        // Naming the same leader again raises the leader epoch, which fences the fetches of a removed replica.
+        let has_loss = self.integrity.as_ref().is_some_and(|it| it.lost != partition.integrity.lost);
+        record.integrity = self.integrity.clone().filter(|it| *it != partition.integrity);
+
+        // Naming the same leader again raises the leader epoch. That fences the fetches of a removed replica, and of one that does
+        // not know the loss yet.
         if record.leader == NO_LEADER_CHANGE
             && partition.has_leader()
-            && partition.replicas.iter().any(|replica| !self.target.replicas.contains(replica))
+            && (has_loss || partition.replicas.iter().any(|replica| !self.target.replicas.contains(replica)))
         {
             record.leader = partition.leader;
         }
@@ -198,6 +207,13 @@ impl<'a> PartitionChange<'a> {
         Some(record)
     }
 
+    /// The replicas that may have committed records which `leader` lacks after its unclean election.
+    fn passed_over_by(&self, leader: i32) -> Vec<i32> {
+        let Fallback { best, witnessed, unreported, .. } = &self.fallback;
+        let is_best_reported = [*best, *witnessed].contains(&Some(leader));
+        without(if is_best_reported { unreported } else { &self.partition.replicas }, &[leader])
+    }
+
     /// Checks the state `after` this change. The state before may come from Kafka, so nothing is assumed about it.
     fn check(&self, after: &PartitionRegistration) -> Result<(), BrokenInvariant> {
         let (before, wanted_isr) = (self.partition, &self.target_isr);
@@ -222,8 +238,7 @@ impl<'a> PartitionChange<'a> {
             wanted_isr.is_empty() || wanted_isr.contains(leader) || is_unclean,
             "a clean election prefers {leader} to the in-sync replicas {wanted_isr:?}"
         );
-        let has_all_committed =
-            wanted_isr.contains(leader) || before.isr.contains(leader) || before.elr.contains(leader);
+        let has_all_committed = wanted_isr.contains(leader) || before.is_electable(*leader);
         invariant!(
             has_all_committed || (isr.len() == 1 && elr.is_empty()),
             "the unclean election of {leader} leaves the ISR {isr:?} and the ELR {elr:?}"
@@ -261,14 +276,12 @@ impl<'a> PartitionChange<'a> {
         let clean = |leader| Elected { leader, unclean: false };
         let replicas = &self.target.replicas;
 
-        let preferred = replicas.first().copied().unwrap_or(NO_LEADER);
-        if self.election == Election::Preferred && lost_nothing(preferred) {
-            return clean(preferred);
-        }
-        if lost_nothing(self.partition.leader) {
-            return clean(self.partition.leader);
-        }
-        if let Some(replica) = replicas.iter().find(|replica| lost_nothing(**replica)) {
+        // A complete replica comes first. If there is none, the present leader stays.
+        let is_complete = |replica: &i32| self.integrity.as_ref().is_none_or(|it| !it.incomplete.contains(replica));
+        let preferred = replicas.first().filter(|_| self.election == Election::Preferred);
+        let in_order = || [&self.partition.leader].into_iter().chain(replicas);
+        let complete = preferred.into_iter().chain(in_order()).filter(|replica| is_complete(replica));
+        if let Some(replica) = complete.chain(in_order()).find(|replica| lost_nothing(**replica)) {
             return clean(*replica);
         }
 

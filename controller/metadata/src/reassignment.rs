@@ -18,7 +18,7 @@ pub struct Reassignment {
     pub removing: Vec<i32>,
 }
 
-fn without(all: &[i32], some: &[i32]) -> Vec<i32> {
+pub(crate) fn without(all: &[i32], some: &[i32]) -> Vec<i32> {
     all.iter().copied().filter(|replica| !some.contains(replica)).collect()
 }
 

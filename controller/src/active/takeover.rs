@@ -156,6 +156,7 @@ mod tests {
             eligible_leader_replicas: None,
             last_known_elr: None,
             partial_election_epoch: -1,
+            integrity: milena_metadata::integrity::PartitionIntegrity::default(),
         };
         let mut records = bootstrap_records(&BTreeMap::new());
         records.extend([1, 2, 3, 4].map(registration));

@@ -9,8 +9,9 @@
 //! on a record that the leader still had. Kafka keeps such records, and their producers: after the next election it would
 //! take a new batch for the duplicate of a record that was never committed.
 //!
-//! A replica that a reassignment adds may have a log from an earlier assignment. The other replicas did not keep their tombstones and
-//! markers for that log, so it is not continued across a gap: the follower empties it and copies everything.
+//! A replica that a reassignment adds may have a log from an earlier assignment, and a stale log may be older than the replica has
+//! reported. The other replicas did not keep their tombstones and markers for such a log, so it is not continued across a gap: the
+//! follower empties it and copies everything.
 //!
 //! Compaction leaves gaps in the offsets, and a consumer cannot tell them from lost records. A follower therefore appends after a gap
 //! only if the leader says that its own log has that gap.
@@ -108,8 +109,19 @@ pub(crate) struct Follower {
     pub(crate) leader_log_start_offset: Offset,
     /// Whether the two logs were found to have a record in common: then they are equal up to the end of this one.
     has_common_record: bool,
-    /// The replica is being added and its log is older than this leader epoch, or the log is in doubt.
-    pub(crate) may_have_earlier_log: bool,
+    /// Whether the log has been empty in this leader epoch, so that it has only this leader's batches.
+    began_empty: bool,
+    pub(crate) membership: Membership,
+}
+
+/// What a follower is to its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Membership {
+    /// In sync or eligible: an election counts on its log.
+    Electable,
+    /// A reassignment is adding it, and it has not been in sync in this leader epoch.
+    Added,
+    Behind,
 }
 
 impl Follower {
@@ -119,21 +131,25 @@ impl Follower {
             leader_high_watermark: -1,
             leader_log_start_offset: -1,
             has_common_record: false,
-            may_have_earlier_log: false,
+            began_empty: false,
+            membership: Membership::Behind,
         }
     }
 
-    /// What an answer that was read for the end of `log` in `leader_epoch` does to that log.
+    /// What an answer that was read for the end of `log` in `leader_epoch` does to that log, which may be stale.
     pub(crate) fn on_answer(
         &mut self,
         leader_epoch: LeaderEpoch,
         log: &LogPosition,
-        answer: &FetchAnswer,
+        (answer, is_stale): (&FetchAnswer, bool),
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
     ) -> FollowerAction {
         let log_end_offset = log.log_end_offset;
         let is_empty = log.log_start_offset == log_end_offset;
-        self.may_have_earlier_log &= !is_empty;
+        self.began_empty |= is_empty;
+        let is_unconfirmed =
+            self.membership == Membership::Added || (is_stale && self.membership == Membership::Behind);
+        let may_have_earlier_log = is_unconfirmed && !self.began_empty;
 
         match *answer {
             // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
@@ -148,7 +164,7 @@ impl Follower {
                 FollowerAction::StartAt(log_start_offset)
             }
             FetchAnswer::Records { batches: Some(batches), log_start_offset, .. }
-                if self.may_have_earlier_log && (batches.has_gap || batches.first_offset != log_end_offset) =>
+                if may_have_earlier_log && (batches.has_gap || batches.first_offset != log_end_offset) =>
             {
                 FollowerAction::StartAt(log_start_offset)
             }
@@ -203,7 +219,7 @@ mod tests {
         LogPosition { log_start_offset: 0, log_end_offset: 30, last_epoch: 4, flushed: 0, cleaned: 0 };
 
     fn answered(answer: FetchAnswer, own: Option<EpochEndOffset>) -> FollowerAction {
-        Follower::new(1).on_answer(5, &LOG, &answer, |_| own)
+        Follower::new(1).on_answer(5, &LOG, (&answer, false), |_| own)
     }
 
     fn batches(first_offset: Offset) -> FetchedBatches {
@@ -264,7 +280,7 @@ mod tests {
     #[test]
     fn an_empty_log_begins_with_the_batch_in_which_the_leaders_log_starts() {
         let (answer, empty) = (records(Some(batches(28)), 30), LogPosition { log_start_offset: 30, ..LOG });
-        let action = Follower::new(1).on_answer(5, &empty, &answer, |_| None);
+        let action = Follower::new(1).on_answer(5, &empty, (&answer, false), |_| None);
         assert_eq!(action, FollowerAction::StartAtAndAppend(28));
         assert_eq!(
             answered(records(Some(batches(28)), 0), None),
@@ -281,7 +297,7 @@ mod tests {
         assert_eq!(answered(records(None, 29), None), FollowerAction::None);
         let mut follower = Follower::new(1);
         for log_start_offset in [29, 30] {
-            let action = follower.on_answer(5, &LOG, &records(None, log_start_offset), |_| None);
+            let action = follower.on_answer(5, &LOG, (&records(None, log_start_offset), false), |_| None);
             assert_eq!(action, FollowerAction::None, "the logs had a record in common, deleted by now");
         }
     }
@@ -289,16 +305,16 @@ mod tests {
     #[test]
     fn an_empty_log_at_the_leaders_start_has_no_record_in_common_with_it() {
         let (mut follower, empty) = (Follower::new(1), LogPosition { log_start_offset: 30, ..LOG });
-        assert_eq!(follower.on_answer(5, &empty, &records(None, 30), |_| None), FollowerAction::None);
+        assert_eq!(follower.on_answer(5, &empty, (&records(None, 30), false), |_| None), FollowerAction::None);
         assert!(!follower.has_common_record);
     }
 
     #[test]
     fn a_log_of_an_earlier_assignment_is_not_continued_across_a_gap() {
-        let mut follower = Follower { may_have_earlier_log: true, ..Follower::new(1) };
+        let mut follower = Follower { membership: Membership::Added, ..Follower::new(1) };
         let mut answer = |log: &LogPosition, first_offset, has_gap| {
             let batches = FetchedBatches { has_gap, ..batches(first_offset) };
-            follower.on_answer(5, log, &records(Some(batches), 2), |_| None)
+            follower.on_answer(5, log, (&records(Some(batches), 2), false), |_| None)
         };
         assert_eq!(answer(&LOG, 30, false), FollowerAction::Append);
         assert_eq!(answer(&LOG, 30, true), FollowerAction::StartAt(2));

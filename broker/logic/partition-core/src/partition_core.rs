@@ -11,7 +11,7 @@ use milena_storage::{LogPosition, TransactionalWriter};
 use crate::alter_partition::{AlterPartition, AlterPartitionOutcome};
 use crate::context::{Context, Settings};
 use crate::fetch_row::{FetchPosition, FetchRow};
-use crate::follower::{FetchAnswer, Follower, FollowerAction, FollowerFetch};
+use crate::follower::{FetchAnswer, Follower, FollowerAction, FollowerFetch, Membership};
 use crate::leader::{ClientMetadata, Leader};
 use crate::published::{AckWait, Published, Refusal, Standing};
 use crate::reading::{ReadPosition, read_position};
@@ -57,8 +57,6 @@ pub struct PartitionCore {
     cleaned_everywhere: Offset,
     /// The leadership has ended, though the metadata that says so has not been acted on.
     has_resigned: bool,
-    /// The log may be an older copy, and has not been in sync or empty since.
-    is_doubted: bool,
 }
 
 impl PartitionCore {
@@ -75,7 +73,6 @@ impl PartitionCore {
             high_watermark: high_watermark.clamp(log.log_start_offset, log.log_end_offset),
             cleaned_everywhere: 0,
             has_resigned: false,
-            is_doubted: false,
         }
     }
 
@@ -153,7 +150,6 @@ impl PartitionCore {
         let is_next_epoch = registration.leader_epoch == self.leader_epoch + 1;
         self.partition_epoch = registration.partition_epoch;
         self.leader_epoch = registration.leader_epoch;
-        self.is_doubted &= !registration.isr.contains(&self.local);
 
         let mut effects = Effects::default();
         if registration.leader == self.local {
@@ -181,14 +177,19 @@ impl PartitionCore {
             return effects;
         }
 
-        let PartitionRegistration { adding_replicas, isr, elr, .. } = registration;
-        let is_copying = adding_replicas.contains(&self.local) && !isr.iter().chain(elr).any(|id| *id == self.local);
+        let membership = |may_be_added: bool| match registration.adding_replicas.contains(&self.local) {
+            _ if registration.is_electable(self.local) => Membership::Electable,
+            true if may_be_added => Membership::Added,
+            _ => Membership::Behind,
+        };
         match &mut self.role {
-            Role::Followed(follower) if !is_new_epoch => follower.may_have_earlier_log &= is_copying,
+            Role::Followed(follower) if !is_new_epoch => {
+                follower.membership = membership(follower.membership == Membership::Added);
+            }
             role => {
                 let mut follower = Follower::new(registration.leader);
                 // The removal of a replica begins a leader epoch, so this covers a removal that the broker has missed.
-                follower.may_have_earlier_log = is_copying;
+                follower.membership = membership(true);
                 *role = Role::Followed(follower);
             }
         }
@@ -534,18 +535,21 @@ impl PartitionCore {
         (follower.leader_high_watermark - self.log.log_end_offset).max(0)
     }
 
-    /// The log may be older than what this replica has reported. The others may then have removed tombstones that it lacks, so it
-    /// starts anew when it meets a gap. Not for a replica that is in sync or eligible.
-    pub fn doubt(&mut self) {
-        self.is_doubted = true;
+    /// A copy of another replica's log has replaced this one. Its records are committed up to `high_watermark`.
+    pub fn on_rebuilt(&mut self, log: LogPosition, high_watermark: Offset) {
+        self.log = log;
+        self.high_watermark = high_watermark.clamp(log.log_start_offset, log.log_end_offset);
+        self.cleaned_everywhere = 0;
     }
 
-    /// The leader has sent `row`. `epoch_end` is the log's own `end_offset_for_epoch`. Returns what to do with the row's batches, or
+    /// The leader has sent `row`. `is_stale` says that the log may be older than this replica has reported, and `epoch_end` is the
+    /// log's own `end_offset_for_epoch`. Returns what to do with the row's batches, or
     /// `None` if the row was read for another position or leader epoch: it then changes nothing. Report the log with
     /// [`PartitionCore::on_log`] after the action.
     pub fn on_fetch_answer<B>(
         &mut self,
         row: FetchRow<B>,
+        is_stale: bool,
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
         context: &Context<'_>,
     ) -> (Option<(FollowerAction, B)>, Effects) {
@@ -560,9 +564,7 @@ impl PartitionCore {
         if let FetchAnswer::Records { cleaned_everywhere, .. } = answer {
             self.cleaned_everywhere = cleaned_everywhere.min(log.log_end_offset);
         }
-        self.is_doubted &= log.log_start_offset < log.log_end_offset;
-        follower.may_have_earlier_log |= self.is_doubted;
-        let action = follower.on_answer(leader_epoch, &log, &answer, epoch_end);
+        let action = follower.on_answer(leader_epoch, &log, (&answer, is_stale), epoch_end);
         if action == FollowerAction::None {
             self.advance(context, &mut effects);
         }

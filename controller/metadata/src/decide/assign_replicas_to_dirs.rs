@@ -4,7 +4,9 @@
 //! placed there. What is assigned already makes no record. A replica in a directory that is not online leaves the ISR, and another
 //! one leads. That is also how a broker reports a replica that failed alone: it assigns it to [`crate::LOST_DIRECTORY`].
 //!
-//! A request may carry [`LogReport`]s in the place of directories.
+//! A request may carry [`LogReport`]s or [`IntegrityReport`]s in the place of directories.
+
+use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
@@ -12,8 +14,10 @@ use kafka_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirs
 use uuid::Uuid;
 
 use crate::image::{BrokerRegistration, PartitionRegistration, TopicImage};
+use crate::integrity::{IntegrityReport, cover};
 use crate::log_report::LogReport;
 use crate::partition_change::Election;
+use crate::reassignment::without;
 use crate::record::{PartitionChangeRecord, Record};
 
 use super::broker_heartbeat::current_registration;
@@ -28,6 +32,12 @@ pub(super) fn decide(context: &Context<'_>, request: &AssignReplicasToDirsReques
     };
     if let Some(reports) = LogReport::all_in(request) {
         let changes = reports.filter_map(|report| on_report(context, broker, &report));
+        return answer(changes.map(Record::PartitionChange).collect(), AssignReplicasToDirsResponse::default());
+    }
+    if let Some(reports) = IntegrityReport::all_in(request) {
+        // Each change is decided on the same image, so a partition must not get two.
+        let reports: BTreeMap<_, _> = reports.map(|it| ((it.topic_id, it.partition_id), it)).collect();
+        let changes = reports.values().filter_map(|report| on_integrity(context, broker.id, report));
         return answer(changes.map(Record::PartitionChange).collect(), AssignReplicasToDirsResponse::default());
     }
 
@@ -121,4 +131,20 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
             change.replica_with_loss = Some(broker.id);
         }
     })
+}
+
+/// Records what a broker knows against its replica. An incomplete leader gives way to a complete replica.
+fn on_integrity(context: &Context<'_>, broker: i32, report: &IntegrityReport) -> Option<PartitionChangeRecord> {
+    let topic = context.image.topics.by_id(report.topic_id).filter(|_| context.image.features.records_integrity())?;
+    let partition = topic.partitions.get(&report.partition_id).filter(|it| it.replicas.contains(&broker))?;
+
+    let mut integrity = partition.integrity.clone();
+    if !integrity.has_recorded(&report.lost) {
+        integrity.lost = cover(&integrity.lost, &report.lost);
+        integrity.pass_over(&without(&partition.replicas, &[&partition.isr[..], &[broker]].concat()));
+    }
+    integrity.incomplete.retain(|id| *id != broker);
+    integrity.incomplete.extend((!report.is_complete).then_some(broker));
+    integrity.incomplete.sort_unstable();
+    leadership::elect(context, topic, report.partition_id, partition, |change, _| change.integrity = Some(integrity))
 }

@@ -125,9 +125,9 @@ impl<'a> Candidates<'a> {
 
     /// The choices for an election.
     pub(super) fn fallback(&self) -> Fallback {
-        let has_all_reports = self.replicas.iter().all(|replica| replica.report.is_some());
-        let witnessed = if has_all_reports { None } else { self.witnessed() };
-        Fallback { best: self.best(), has_all_reports, witnessed, unclean: self.best_available() }
+        let unreported: Vec<i32> = self.replicas.iter().filter(|it| it.report.is_none()).map(|it| it.id).collect();
+        let witnessed = if unreported.is_empty() { None } else { self.witnessed() };
+        Fallback { best: self.best(), unreported, witnessed, unclean: self.best_available() }
     }
 
     /// A running replica that has lost its log. Only an operator's request elects it while another replica may have records.

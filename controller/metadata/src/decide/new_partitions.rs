@@ -121,5 +121,6 @@ fn new_partition(
         eligible_leader_replicas: None,
         last_known_elr: None,
         partial_election_epoch: -1,
+        integrity: crate::integrity::PartitionIntegrity::default(),
     })
 }

@@ -236,7 +236,12 @@ impl PartitionRegistration {
             merged.leader = record.leader;
             merged.leader_epoch += 1;
         }
-        if record.is_partial_election {
+        if let Some(integrity) = &record.integrity {
+            merged.integrity.clone_from(integrity);
+        }
+        merged.integrity.incomplete.retain(|id| merged.replicas.contains(id));
+        merged.integrity.passed_over.retain(|id| merged.replicas.contains(id) && !merged.isr.contains(id));
+        if record.is_partial_election || merged.integrity.lost != self.integrity.lost {
             merged.partial_election_epoch = merged.leader_epoch;
         }
         if record.leader_recovery_state != -1 {

@@ -33,9 +33,10 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 4 | mirrors: the record `Mirror`, and the operation that writes it |
 /// | 5 | replicas compare their logs and heal each other: the request ReplicaCheck |
 /// | 6 | elections after an outage: dead brokers leave an ISR together, witnesses end a wait, and a partition records such an election |
+/// | 7 | a partition records its incomplete replicas, those that an election has passed over, and its lost offsets |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
-pub const MILENA_VERSION_MAX: i16 = 6;
+pub const MILENA_VERSION_MAX: i16 = 7;
 /// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
@@ -136,6 +137,11 @@ impl FeaturesImage {
     /// Whether the dead members of an ISR leave it together, and an election may trust witnesses in place of absent replicas.
     pub fn elects_by_witnesses(&self) -> bool {
         self.milena_version() >= 6
+    }
+
+    /// Whether partitions have a [`PartitionIntegrity`](crate::integrity::PartitionIntegrity).
+    pub fn records_integrity(&self) -> bool {
+        self.milena_version() >= 7
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

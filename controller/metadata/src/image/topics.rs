@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use imbl::OrdMap;
 use uuid::Uuid;
 
+use crate::integrity::PartitionIntegrity;
 use crate::record::{NO_LEADER, PartitionRecord, Record, TopicRecord};
 
 /// All topics. Both maps hold the same topics.
@@ -60,9 +61,11 @@ pub struct PartitionRegistration {
     ///
     /// It is empty while there is a leader and no such replica. Kafka has only [the leader](Self::last_known_leader) here.
     pub last_known_elr: Vec<i32>,
-    /// The leader epoch of the last unclean election that passed over a replica's log, or -1. A replica that is still in an earlier
-    /// epoch may have acknowledged records that the leader lacks.
+    /// The leader epoch of the last unclean election that passed over a replica's log, or of the last recorded loss; -1 without
+    /// either. A replica that is still in an earlier epoch may have acknowledged records that the leader lacks.
     pub partial_election_epoch: i32,
+    /// What is known against its replicas.
+    pub integrity: PartitionIntegrity,
     /// The leader, or [`NO_LEADER`].
     pub leader: i32,
     /// [`crate::record::LEADER_RECOVERED`] or [`crate::record::LEADER_RECOVERING`].
@@ -104,9 +107,19 @@ impl PartitionRegistration {
         [&self.isr, &self.elr, &self.last_known_elr].into_iter().any(|replicas| replicas.contains(&replica))
     }
 
+    /// Whether this replica is in sync or eligible, so that a clean election may choose it.
+    pub fn is_electable(&self, replica: i32) -> bool {
+        self.isr.contains(&replica) || self.elr.contains(&replica)
+    }
+
+    /// Whether the partition has a leader that is not known to lack records.
+    pub fn has_complete_leader(&self) -> bool {
+        self.has_leader() && !self.integrity.incomplete.contains(&self.leader)
+    }
+
     /// Whether the election of this replica counts as unclean in Kafka's metrics and logs.
     pub fn is_unclean_leader(&self, leader: i32) -> bool {
-        leader >= 0 && !self.isr.iter().chain(&self.elr).chain(&self.adding_replicas).any(|id| *id == leader)
+        leader >= 0 && !self.is_electable(leader) && !self.adding_replicas.contains(&leader)
     }
 
     /// Whether a reassignment is adding this replica, and it has never been in sync.
@@ -138,6 +151,7 @@ impl PartitionRegistration {
             eligible_leader_replicas: unless_empty(&self.elr),
             last_known_elr: unless_empty(&self.last_known_elr),
             partial_election_epoch: self.partial_election_epoch,
+            integrity: self.integrity.clone(),
         }
     }
 }
@@ -159,6 +173,7 @@ impl From<&PartitionRecord> for PartitionRegistration {
             elr: record.eligible_leader_replicas.clone().unwrap_or_default(),
             last_known_elr: record.last_known_elr.clone().unwrap_or_default(),
             partial_election_epoch: record.partial_election_epoch,
+            integrity: record.integrity.clone(),
             leader: record.leader,
             leader_recovery_state: record.leader_recovery_state,
             leader_epoch: record.leader_epoch,
@@ -300,6 +315,7 @@ mod tests {
             elr: Vec::new(),
             last_known_elr: Vec::new(),
             partial_election_epoch: -1,
+            integrity: PartitionIntegrity::default(),
             leader: NO_LEADER,
             leader_recovery_state: 0,
             leader_epoch: 0,

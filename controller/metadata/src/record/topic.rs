@@ -5,6 +5,8 @@ use std::sync::Arc;
 use milena_protocol::wire::{Reader, TaggedFields, WireError, Writer};
 use uuid::Uuid;
 
+use crate::integrity::PartitionIntegrity;
+
 /// `LeaderRecoveryState` of a partition whose leader has everything that was committed.
 pub const LEADER_RECOVERED: i8 = 0;
 /// `LeaderRecoveryState` of a partition whose leader was elected uncleanly and still recovers.
@@ -15,6 +17,8 @@ pub const NO_LEADER: i32 = -1;
 pub const NO_LEADER_CHANGE: i32 = -2;
 /// The tag of [`PartitionRecord::partial_election_epoch`]. Kafka has no such field, and its tags are far below.
 const TAG_OF_PARTIAL_ELECTION: u32 = 127;
+/// The tag of [`PartitionRecord::integrity`].
+const TAG_OF_INTEGRITY: u32 = 126;
 
 /// A topic begins to exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,6 +114,8 @@ pub struct PartitionRecord {
     pub last_known_elr: Option<Vec<i32>>,
     /// See [`crate::PartitionRegistration::partial_election_epoch`].
     pub partial_election_epoch: i32,
+    /// What is known against its replicas.
+    pub integrity: PartitionIntegrity,
 }
 
 impl PartitionRecord {
@@ -136,6 +142,8 @@ impl PartitionRecord {
         if let Some(replicas) = &self.last_known_elr {
             tagged.field_if(version >= 2, 2, |field| field.int32s(replicas));
         }
+        let has_integrity = self.integrity != PartitionIntegrity::default();
+        tagged.field_if(has_integrity, TAG_OF_INTEGRITY, |field| self.integrity.encode(field));
         let epoch = self.partial_election_epoch;
         tagged.field_if(epoch >= 0, TAG_OF_PARTIAL_ELECTION, |field| field.int32(epoch));
     }
@@ -156,12 +164,14 @@ impl PartitionRecord {
             eligible_leader_replicas: None,
             last_known_elr: None,
             partial_election_epoch: -1,
+            integrity: PartitionIntegrity::default(),
         };
         reader.tagged_fields(|tag, field| {
             match (tag, version) {
                 (0, _) => record.leader_recovery_state = field.int8()?,
                 (1, 2..) => record.eligible_leader_replicas = field.nullable_int32s()?,
                 (2, 2..) => record.last_known_elr = field.nullable_int32s()?,
+                (TAG_OF_INTEGRITY, _) => record.integrity = PartitionIntegrity::decode(field)?,
                 (TAG_OF_PARTIAL_ELECTION, _) => record.partial_election_epoch = field.int32()?,
                 _ => {}
             }
@@ -198,6 +208,8 @@ pub struct PartitionChangeRecord {
     pub directories: Option<Vec<Uuid>>,
     /// Whether the new leader comes from a [partial election](crate::PartitionRegistration::partial_election_epoch).
     pub is_partial_election: bool,
+    /// The new findings against its replicas.
+    pub integrity: Option<PartitionIntegrity>,
 }
 
 impl PartitionChangeRecord {
@@ -218,6 +230,7 @@ impl PartitionChangeRecord {
             last_known_elr: None,
             directories: None,
             is_partial_election: false,
+            integrity: None,
         }
     }
 
@@ -241,6 +254,9 @@ impl PartitionChangeRecord {
         if let Some(directories) = &self.directories {
             tagged.field_if(true, 8, |field| field.uuids(directories));
         }
+        if let Some(integrity) = &self.integrity {
+            tagged.field_if(true, TAG_OF_INTEGRITY, |field| integrity.encode(field));
+        }
         tagged.field_if(self.is_partial_election, TAG_OF_PARTIAL_ELECTION, |field| field.boolean(true));
     }
 
@@ -259,6 +275,7 @@ impl PartitionChangeRecord {
                 (6, 2..) => record.eligible_leader_replicas = field.nullable_int32s()?,
                 (7, 2..) => record.last_known_elr = field.nullable_int32s()?,
                 (8, 1..) => record.directories = field.nullable_uuids()?,
+                (TAG_OF_INTEGRITY, _) => record.integrity = Some(PartitionIntegrity::decode(field)?),
                 (TAG_OF_PARTIAL_ELECTION, _) => record.is_partial_election = field.boolean()?,
                 _ => {}
             }

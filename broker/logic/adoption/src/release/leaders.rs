@@ -9,6 +9,7 @@
 //! | on, `min.insync.replicas` 1 | empty | the leader | the leader |
 //! | on, above 1 | empty | the former ISR and ELR; Kafka drops a member that has crashed | the leader |
 
+use milena_metadata::integrity::PartitionIntegrity;
 use milena_metadata::record::{NO_LEADER, PartitionRecord};
 use milena_metadata::{MetadataImage, PartitionRegistration};
 
@@ -21,6 +22,7 @@ pub(super) fn is_undecided(image: &MetadataImage, partition: &PartitionRegistrat
 
 pub(super) fn take_leader(image: &MetadataImage, partition: &mut PartitionRecord) {
     partition.partial_election_epoch = -1;
+    partition.integrity = PartitionIntegrity::default();
     let before = partition.clone();
     let mut eligible = partition.eligible_leader_replicas.take().unwrap_or_default();
     let last_known = partition.last_known_elr.take().unwrap_or_default().first().copied();

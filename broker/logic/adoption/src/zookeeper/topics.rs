@@ -194,5 +194,6 @@ fn read_partition(partition_id: i32, replicas: Vec<i32>, state: Option<&KafkaZno
         eligible_leader_replicas: None,
         last_known_elr: None,
         partial_election_epoch: -1,
+        integrity: milena_metadata::integrity::PartitionIntegrity::default(),
     })
 }

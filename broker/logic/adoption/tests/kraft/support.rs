@@ -82,6 +82,7 @@ pub(crate) fn partition(replicas: &[i32], isr: &[i32]) -> PartitionRecord {
         eligible_leader_replicas: None,
         last_known_elr: None,
         partial_election_epoch: -1,
+        integrity: milena_metadata::integrity::PartitionIntegrity::default(),
     }
 }
 

@@ -288,6 +288,7 @@ pub(crate) fn partition(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -
         eligible_leader_replicas: None,
         last_known_elr: None,
         partial_election_epoch: -1,
+        integrity: milena_metadata::integrity::PartitionIntegrity::default(),
     }
 }
 

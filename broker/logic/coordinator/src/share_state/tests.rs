@@ -40,6 +40,7 @@ fn partition(partition_id: i32) -> PartitionRecord {
         eligible_leader_replicas: None,
         last_known_elr: None,
         partial_election_epoch: -1,
+        integrity: milena_metadata::integrity::PartitionIntegrity::default(),
     }
 }
 

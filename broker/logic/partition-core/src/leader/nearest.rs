@@ -103,6 +103,7 @@ mod tests {
             eligible_leader_replicas: None,
             last_known_elr: None,
             partial_election_epoch: -1,
+            integrity: milena_metadata::integrity::PartitionIntegrity::default(),
         });
         let settings = Settings { min_in_sync_replicas: 1, flush_messages: i64::MAX, replica_lag_time_max_ms: 1_000 };
         let log = LogPosition { log_start_offset: 0, log_end_offset: 10, last_epoch: 1, flushed: 0, cleaned: 0 };

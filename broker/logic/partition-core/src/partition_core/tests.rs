@@ -19,6 +19,7 @@ struct Test {
     core: PartitionCore,
     image: Arc<MetadataImage>,
     now: Timestamp,
+    is_stale: bool,
 }
 
 fn brokers(fenced: &[i32], epochs: [i64; 3]) -> Arc<MetadataImage> {
@@ -57,6 +58,7 @@ fn registration(leader: i32, leader_epoch: i32, partition_epoch: i32, isr: &[i32
         eligible_leader_replicas: None,
         last_known_elr: None,
         partial_election_epoch: -1,
+        integrity: milena_metadata::integrity::PartitionIntegrity::default(),
     })
 }
 
@@ -78,8 +80,8 @@ impl Test {
     }
 
     fn answer(&mut self, read_for: FetchPosition, answer: FetchAnswer) -> (Option<FollowerAction>, Effects) {
-        let row = FetchRow::new(read_for, answer, ());
-        let (opened, effects) = self.run(|core, context| core.on_fetch_answer(row, |_| None, context));
+        let (row, is_stale) = (FetchRow::new(read_for, answer, ()), self.is_stale);
+        let (opened, effects) = self.run(|core, context| core.on_fetch_answer(row, is_stale, |_| None, context));
         (opened.map(|(action, ())| action), effects)
     }
 
@@ -93,7 +95,7 @@ impl Test {
     fn new(flush_messages: i64) -> Test {
         let settings = Settings { min_in_sync_replicas: 2, flush_messages, replica_lag_time_max_ms: LAG_MS };
         let core = PartitionCore::new(1, settings, log(10, 5), 5);
-        Test { core, image: brokers(&[], [11, 12, 13]), now: 5_000 }
+        Test { core, image: brokers(&[], [11, 12, 13]), now: 5_000, is_stale: false }
     }
 
     fn leading(isr: &[i32]) -> Test {
@@ -316,12 +318,11 @@ fn a_truncation_takes_the_flushed_end_and_the_high_watermark_back() {
 
 /// An older copy of a disk went on after a gap where a tombstone had been, and kept the deleted key.
 #[test]
-fn a_doubted_log_starts_anew_at_a_gap_unless_it_was_in_sync_since() {
-    for (isr, expected) in [([2, 3], FollowerAction::StartAt(0)), ([1, 2], FollowerAction::Append)] {
-        let mut test = Test::new(i64::MAX);
-        test.core.doubt();
-        _ = test.metadata(&registration(2, 3, 7, &isr));
-        _ = test.metadata(&registration(3, 4, 8, &[2, 3]));
+fn a_stale_log_starts_anew_at_a_gap_unless_an_election_counts_on_it() {
+    for (elr, expected) in [([3], FollowerAction::StartAt(0)), ([1], FollowerAction::Append)] {
+        let mut test = Test { is_stale: true, ..Test::new(i64::MAX) };
+        _ = test.metadata(&PartitionRegistration { elr: vec![1], ..registration(2, 3, 7, &[2]) });
+        _ = test.metadata(&PartitionRegistration { elr: elr.to_vec(), ..registration(2, 3, 8, &[2]) });
         assert_eq!(test.answer_next(records(Some(11), 0)), Some(expected));
     }
 }

@@ -33,15 +33,18 @@ fn an_added_replica_continues_its_old_log_across_a_gap_only_if_an_election_may_c
     }
 }
 
+/// The next leader may have removed the marker of a transaction whose records were copied from the last one.
 #[test]
-fn a_doubted_log_is_trusted_once_it_was_empty() {
-    let mut test = Test::new(i64::MAX);
-    test.core.doubt();
+fn a_stale_log_is_continued_across_a_gap_only_in_the_leader_epoch_in_which_it_was_empty() {
+    let mut test = Test { is_stale: true, ..Test::new(i64::MAX) };
     _ = test.metadata(&registration(2, 3, 7, &[2, 3]));
     _ = test.run(|core, context| core.on_log(log(0, 0), context));
     assert_eq!(test.answer_next(records(Some(4), 0)), Some(FollowerAction::Append));
     _ = test.run(|core, context| core.on_log(log(10, 0), context));
     assert_eq!(test.answer_next(records(Some(11), 0)), Some(FollowerAction::Append));
+
+    _ = test.metadata(&registration(3, 4, 8, &[2, 3]));
+    assert_eq!(test.answer_next(records(Some(11), 0)), Some(FollowerAction::StartAt(0)));
 }
 
 #[test]

@@ -1,0 +1,296 @@
+//! Which repair a replica needs, and from which source.
+//!
+//! A log that was never compacted *copies a range*: it keeps its sound batches, and takes the others from any replica with the same
+//! history. A compacted log is *rebuilt* from the whole log of one replica. Its batches depend on what its cleaner has seen, so those
+//! of two replicas must not be mixed.
+
+use std::ops::Range;
+
+use milena_protocol::Offset;
+
+use crate::peer::{Peer, PeerLog};
+use crate::state::Integrity;
+
+/// How many repairs or checks may run at once: see [`lane`].
+pub const LANES: usize = 2 * SIZE_CLASSES;
+const SIZE_CLASSES: usize = 6;
+/// A repair leaves a twentieth of the disk free, but need not leave more than this.
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
+
+/// A replica and its partition.
+#[derive(Debug, Clone)]
+pub struct Situation<'a> {
+    /// Its broker.
+    pub id: i32,
+    /// What is known against its log.
+    pub integrity: &'a Integrity,
+    /// Whether its log is compacted, or was at some time.
+    pub is_compacted: bool,
+    /// The end of its log, if that is offline or could not be opened.
+    pub offline_end: Option<Offset>,
+    /// The partition's leader.
+    pub leader: Option<i32>,
+    /// All other replicas.
+    pub peers: &'a [Peer],
+}
+
+/// The next step of a repair.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Repair {
+    /// The leader has deleted the lost oldest records below this offset, or has given them up.
+    Forget(Offset),
+    /// No assigned replica has these lost oldest records. They are recorded as lost, and readers go on.
+    GiveUp(Range<Offset>),
+    /// The corrupt segments take their lost batches from these brokers, and so do the lost oldest segments from `head_from` on.
+    CopyRange {
+        /// The first one that has a batch gives it.
+        sources: Vec<i32>,
+        /// `None` if no source has any of the oldest records.
+        head_from: Option<Offset>,
+    },
+    /// The whole log is copied from this broker.
+    Rebuild(i32),
+}
+
+/// Why a repair must wait. Each text continues "because".
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// There is one replica.
+    #[error("the partition has no other replica")]
+    NoOtherReplica,
+    /// All others are down, stale or different.
+    #[error("no other replica can be read")]
+    NoSource,
+    /// The operator can start that broker, or give the records up.
+    #[error("broker {0} may have its oldest records, and does not give them")]
+    AwaitsBroker(i32),
+    /// The controller is about to elect another replica.
+    #[error("it still leads the partition; a complete replica takes over from milena.version 7 on")]
+    StillLeads,
+    /// The operator can accept the loss with `--prefer` and this broker.
+    #[error("no complete replica has all its records. If none returns, verify the partition with --prefer {0}")]
+    NoCompleteReplica(i32),
+    /// The partition has no leader, and this log may still be elected.
+    #[error("the partition has no leader")]
+    NoLeader,
+    /// No record needs to be given up.
+    #[error("broker {0} leads, and has the records. To free disk space, lower the retention or delete records")]
+    LeaderHasThem(i32),
+    /// The disk is too full.
+    #[error(
+        "it needs {needed} bytes of disk space, and {usable} are free. Free or add space, or reassign the partition"
+    )]
+    NoSpace {
+        /// With the reserve.
+        needed: u64,
+        /// What the disk has.
+        usable: u64,
+    },
+}
+
+impl Situation<'_> {
+    /// The next step for a replica that [needs a repair](Integrity::needs_repair).
+    ///
+    /// # Errors
+    /// Why it must wait.
+    pub fn next_repair(&self) -> Result<Repair, Obstacle> {
+        let lost = &self.integrity.lost_head;
+        if let Some(repair) = self.without_lost_head(lost).filter(|_| !lost.is_empty()) {
+            return Ok(repair);
+        }
+
+        let sources = self.sources_of_range();
+        let has_compacted_peer = self.logs().any(|(_, log)| log.is_compacted);
+        if self.is_compacted || !self.integrity.may_replicate() || (sources.is_empty() && has_compacted_peer) {
+            return self.source_of_rebuild().map(Repair::Rebuild);
+        }
+
+        let holders = self.logs().filter(|(peer, log)| sources.contains(&peer.id) && log.offsets.end > lost.start);
+        let head_from = holders.map(|(_, log)| log.offsets.start.max(lost.start)).min().filter(|it| lost.contains(it));
+        if head_from.is_some() || !(sources.is_empty() || self.integrity.corrupt.is_empty()) {
+            return Ok(Repair::CopyRange { sources, head_from });
+        }
+        Err(self.awaited().unwrap_or(if self.peers.is_empty() { Obstacle::NoOtherReplica } else { Obstacle::NoSource }))
+    }
+
+    /// The brokers whose batches a log that was never compacted may take. The leader is busy, so it comes after the other in-sync replicas.
+    pub fn sources_of_range(&self) -> Vec<i32> {
+        let mut sources: Vec<&Peer> =
+            self.logs().filter(|(_, log)| log.may_give_range && !log.is_compacted).map(|(peer, _)| peer).collect();
+        sources.sort_by_key(|peer| (!peer.is_in_sync, Some(peer.id) == self.leader));
+        sources.iter().map(|peer| peer.id).collect()
+    }
+
+    /// The broker whose log may replace this one. It has all that this replica has acknowledged.
+    ///
+    /// # Errors
+    /// Why there is none.
+    pub fn source_of_rebuild(&self) -> Result<i32, Obstacle> {
+        let mut complete = self.logs().filter(|(_, log)| log.may_give_log);
+        let source = match (self.leader, self.offline_end) {
+            (Some(leader), _) if leader == self.id && complete.any(|(peer, _)| peer.is_in_sync) => {
+                return Err(Obstacle::StillLeads);
+            }
+            (Some(leader), _) => complete.find(|(peer, _)| peer.id == leader),
+            (None, Some(end)) => {
+                complete.filter(|(_, log)| log.offsets.end >= end).max_by_key(|(_, log)| log.offsets.end)
+            }
+            (None, None) => return Err(Obstacle::NoLeader),
+        };
+        let to_prefer = self.leader.unwrap_or(self.id);
+        source.map(|(peer, _)| peer.id).ok_or_else(|| self.awaited().unwrap_or(Obstacle::NoCompleteReplica(to_prefer)))
+    }
+
+    /// Whether the operator may give up the records that this replica lacks.
+    ///
+    /// # Errors
+    /// A complete replica can repair it.
+    pub fn may_give_up(&self) -> Result<(), Obstacle> {
+        let complete = self.logs().find(|(peer, log)| peer.is_in_sync && log.may_give_log);
+        match (complete, self.leader) {
+            (Some(_), Some(leader)) if leader == self.id => Err(Obstacle::StillLeads),
+            (Some((peer, _)), Some(_)) => Err(Obstacle::LeaderHasThem(peer.id)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Only the leader gives records up. The others follow its log start.
+    fn without_lost_head(&self, lost: &Range<Offset>) -> Option<Repair> {
+        if self.leader != Some(self.id) {
+            let (_, leader) = self.logs().find(|(peer, _)| Some(peer.id) == self.leader)?;
+            return (leader.deleted_end > lost.start).then(|| Repair::Forget(leader.deleted_end.min(lost.end)));
+        }
+
+        // A reassignment away from a dead broker must complete. That broker quarantines its log when it returns.
+        if self.peers.iter().any(|peer| peer.log.is_none() && !peer.is_leaving) {
+            return None;
+        }
+        let holders = self.logs().filter(|(_, log)| !log.offsets.is_empty() && log.offsets.end > lost.start);
+        let end = holders.map(|(_, log)| log.offsets.start).fold(lost.end, Offset::min);
+        (end > lost.start).then_some(Repair::GiveUp(lost.start..end))
+    }
+
+    /// A broker that may have the lost oldest records.
+    fn awaited(&self) -> Option<Obstacle> {
+        let lost = &self.integrity.lost_head;
+        let may_have_them = |peer: &&Peer| peer.log.as_ref().is_none_or(|log| log.offsets.start < lost.end);
+        self.peers.iter().find(may_have_them).filter(|_| !lost.is_empty()).map(|peer| Obstacle::AwaitsBroker(peer.id))
+    }
+
+    fn logs(&self) -> impl Iterator<Item = (&Peer, &PeerLog)> {
+        self.peers.iter().filter_map(|peer| Some((peer, peer.log.as_ref()?)))
+    }
+}
+
+/// Whether a repair may write so many more bytes to a disk.
+///
+/// # Errors
+/// They would leave too little for producers.
+pub fn check_space(bytes: u64, total: u64, usable: u64) -> Result<(), Obstacle> {
+    let needed = bytes.saturating_add(RESERVE_BYTES_MAX.min(total / 20));
+    if usable < needed { Err(Obstacle::NoSpace { needed, usable }) } else { Ok(()) }
+}
+
+/// The queue for work on so many bytes. Work waits only for other work of about its size, and an internal topic only for its like.
+pub fn lane(bytes: u64, is_internal: bool) -> usize {
+    // Below 16 MiB, 128 MiB, 1 GiB, 8 GiB, 64 GiB, and the rest.
+    let class = ((bytes >> 21).max(1).ilog2() / 3) as usize;
+    class.min(SIZE_CLASSES - 1) + if is_internal { SIZE_CLASSES } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::tests::sound;
+    use crate::state::Difference;
+    use crate::{peer, state};
+
+    /// Broker 1 with each integrity that needs a repair, beside each pair of peers.
+    fn each_situation(mut check: impl FnMut(&Situation<'_>)) {
+        // A replica's own staleness does not choose its repair.
+        let mut states = state::tests::all();
+        states.retain(|it| it.needs_repair() && it.stale.is_none() && it.difference != Some(Difference::Undecided));
+        let thirds = peer::tests::all(3);
+        for second in peer::tests::all(2) {
+            for third in thirds.iter().filter(|it| it.is_in_sync || it.log.is_none()) {
+                let peers = &[second.clone(), third.clone()];
+                for (integrity, is_compacted) in states.iter().flat_map(|it| [(it, false), (it, true)]) {
+                    for (leader, offline_end) in [(Some(1), None), (Some(2), None), (None, None), (None, Some(50))] {
+                        check(&Situation { id: 1, integrity, is_compacted, offline_end, leader, peers });
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn no_repair_loses_mixes_or_spreads_anything() {
+        let mut seen = [false; 4];
+        each_situation(|it| {
+            let log_of = |id: i32| it.logs().find(|(peer, _)| peer.id == id).expect("it has responded").1;
+            match it.next_repair() {
+                Ok(Repair::Forget(end)) => {
+                    seen[0] = true;
+                    assert!(end <= log_of(it.leader.unwrap()).deleted_end, "{it:?}");
+                }
+                Ok(Repair::GiveUp(lost)) => {
+                    seen[1] = true;
+                    assert!(it.leader == Some(1) && it.integrity.lost_head.contains(&(lost.end - 1)), "{it:?}");
+                    let lacks = |log: &PeerLog| !lost.clone().any(|offset| log.offsets.contains(&offset));
+                    assert!(it.peers.iter().all(|peer| peer.log.as_ref().map_or(peer.is_leaving, lacks)), "{it:?}");
+                }
+                Ok(Repair::CopyRange { sources, .. }) => {
+                    seen[2] = true;
+                    assert!(!it.is_compacted && it.integrity.may_replicate() && !sources.is_empty(), "{it:?}");
+                    assert!(
+                        sources.into_iter().map(log_of).all(|log| log.may_give_range && !log.is_compacted),
+                        "{it:?}"
+                    );
+                }
+                Ok(Repair::Rebuild(source)) => {
+                    seen[3] = true;
+                    let has_all = it
+                        .leader
+                        .map_or(it.offline_end.is_some_and(|end| log_of(source).offsets.end >= end), |id| id == source);
+                    assert!(log_of(source).may_give_log && has_all, "{it:?}");
+                }
+                Err(_) => {}
+            }
+        });
+        assert_eq!(seen, [true; 4]);
+    }
+
+    #[test]
+    fn a_follower_of_a_sound_leader_never_waits_and_gives_nothing_up() {
+        each_situation(|it| {
+            if it.leader == Some(2) && [false, true].map(|is_compacted| sound(2, is_compacted)).contains(&it.peers[0]) {
+                let is_mixed = !it.is_compacted && it.peers[0].log.as_ref().is_some_and(|log| log.is_compacted);
+                assert!(
+                    is_mixed || matches!(it.next_repair(), Ok(Repair::CopyRange { .. } | Repair::Rebuild(2))),
+                    "{it:?}"
+                );
+                assert_eq!(it.may_give_up(), Err(Obstacle::LeaderHasThem(2)));
+            }
+        });
+    }
+
+    #[test]
+    fn a_single_replica_gives_its_oldest_segments_up_at_once() {
+        let integrity = &Integrity { lost_head: 10..20, ..Integrity::default() };
+        let alone = Situation { id: 1, integrity, is_compacted: false, offline_end: None, leader: Some(1), peers: &[] };
+        assert_eq!(alone.next_repair(), Ok(Repair::GiveUp(10..20)));
+    }
+
+    #[test]
+    fn a_repair_leaves_a_reserve() {
+        assert_eq!(check_space(50, 1_000, 100), Ok(()));
+        assert_eq!(check_space(51, 1_000, 100), Err(Obstacle::NoSpace { needed: 101, usable: 100 }));
+        assert_eq!(check_space(0, 1 << 40, 1 << 30), Ok(()));
+    }
+
+    #[test]
+    fn small_logs_and_internal_topics_have_their_own_lanes() {
+        assert_eq!([0, (16 << 20) - 1, 16 << 20, 1 << 30, u64::MAX].map(|bytes| lane(bytes, false)), [0, 0, 1, 3, 5]);
+        assert_eq!([0, u64::MAX].map(|bytes| lane(bytes, true)), [6, LANES - 1]);
+    }
+}

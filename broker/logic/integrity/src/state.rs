@@ -1,0 +1,205 @@
+//! The integrity of one replica.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use milena_metadata::log_report::{Loss, Trust};
+use milena_protocol::Offset;
+use serde::{Deserialize, Serialize};
+
+/// All that is known against a replica's log. The default is a sound log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Integrity {
+    /// Why the log may be older than what this replica has acknowledged. It ends when the replica is in sync.
+    pub stale: Option<Stale>,
+    /// The offsets of its lost oldest segments. The log's own files keep the evidence, so it is not stored again.
+    #[serde(skip)]
+    pub lost_head: Range<Offset>,
+    /// What is wrong with each corrupt or incomplete segment, by its base offset.
+    pub corrupt: BTreeMap<Offset, String>,
+    /// How the log differs from those of its peers.
+    pub difference: Option<Difference>,
+    /// Offsets that it has given up below `milena.version` 7, until the metadata records them.
+    pub given_up: Range<Offset>,
+}
+
+/// Why a log may be stale.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stale {
+    /// Recovery has cut it at corrupt bytes, or an earlier startup has found another reason.
+    Unconfirmed,
+    /// The log was missing, or shorter than its recovery point.
+    LostLog,
+    /// Its log dir was missing.
+    LostLogDir,
+    /// The log was missing, and its records may lie under another name.
+    Renamed,
+    /// Its disk was away while the broker ran.
+    ReturnedDisk,
+    /// The broker has taken metadata that may be older than the log.
+    OlderMetadata,
+}
+
+/// How a log differs from those of its peers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Difference {
+    /// A scrub has found other records than the leader's. Only the operator can tell which are right.
+    Undecided,
+    /// It is compacted, and its leader may lack committed records. A truncation would lose the older values of their keys.
+    Diverged,
+}
+
+impl Integrity {
+    /// Whether the log lacks no committed record, as far as is known. A complete replica leads before any other.
+    pub fn is_complete(&self) -> bool {
+        !self.needs_repair() && self.difference.is_none()
+    }
+
+    /// Whether the replica has its own evidence that its log must change.
+    pub fn needs_repair(&self) -> bool {
+        !self.lost_head.is_empty() || !self.corrupt.is_empty() || self.difference == Some(Difference::Diverged)
+    }
+
+    /// Whether it may fetch from its leader, and so be in the ISR.
+    pub fn may_replicate(&self) -> bool {
+        self.difference != Some(Difference::Diverged)
+    }
+
+    /// Whether the cleaner may work on the log. It would merge a corrupt segment with others, and hide a hole.
+    pub fn may_compact(&self) -> bool {
+        self.corrupt.is_empty()
+    }
+
+    /// Whether another replica may copy a range of its batches. The source verifies each one, so it may be corrupt elsewhere.
+    pub fn may_give_range(&self) -> bool {
+        self.stale.is_none() && self.difference.is_none()
+    }
+
+    /// Whether another replica may be rebuilt from the whole log.
+    pub fn may_give_log(&self) -> bool {
+        self.stale.is_none() && self.is_complete()
+    }
+
+    /// Whether an empty log may take the place of one that is not open.
+    pub fn has_no_log(&self) -> bool {
+        matches!(self.stale, Some(Stale::LostLog | Stale::LostLogDir | Stale::Renamed))
+    }
+
+    /// Whether records above its high watermark may have been acknowledged, so that a truncation must quarantine them.
+    pub fn has_outdated_high_watermark(&self) -> bool {
+        self.stale == Some(Stale::ReturnedDisk)
+    }
+
+    /// What it reports for an election.
+    pub fn loss(&self) -> Option<Loss> {
+        match self.stale? {
+            // With `Loss::LogDir`, a partition that is empty on all replicas would wait for the disk that has returned.
+            Stale::LostLog | Stale::ReturnedDisk => Some(Loss::Log),
+            Stale::LostLogDir => Some(Loss::LogDir),
+            Stale::OlderMetadata => Some(Loss::Metadata),
+            Stale::Unconfirmed | Stale::Renamed => None,
+        }
+    }
+
+    /// How far the log can stand in for those of absent replicas.
+    pub fn trust(&self, has_synced_each_record: bool) -> Trust {
+        match (self.may_give_log(), has_synced_each_record) {
+            (false, _) => Trust::Doubtful,
+            (true, false) => Trust::Intact,
+            (true, true) => Trust::Synced,
+        }
+    }
+
+    /// Adds what an earlier run has stored. This startup looks for missing logs and log dirs by itself.
+    pub fn restore(&mut self, stored: Integrity) {
+        let stale = stored.stale.map(|stale| if stale == Stale::ReturnedDisk { stale } else { Stale::Unconfirmed });
+        self.stale = self.stale.filter(|known| *known == Stale::ReturnedDisk).or(stale).or(self.stale);
+        self.corrupt.extend(stored.corrupt);
+        self.difference = self.difference.max(stored.difference);
+        self.given_up = milena_metadata::integrity::cover(&self.given_up, &stored.given_up);
+    }
+
+    /// A comparison has found that the log differs from the leader's, or that it does not.
+    pub fn on_comparison(&mut self, differs: bool) {
+        if self.may_replicate() {
+            self.difference = differs.then_some(Difference::Undecided);
+        }
+    }
+
+    /// Why the replica needs a repair, in a few words.
+    pub fn reason(&self) -> Option<&str> {
+        let lost_head = (!self.lost_head.is_empty()).then_some("its oldest segments were missing");
+        let diverged = (!self.may_replicate()).then_some("its leader may lack records that this compacted log had");
+        self.corrupt.values().next().map(String::as_str).or(lost_head).or(diverged)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Every combination of findings.
+    pub(crate) fn all() -> Vec<Integrity> {
+        use Stale::*;
+        let stale = [Unconfirmed, LostLog, LostLogDir, Renamed, ReturnedDisk, OlderMetadata].map(Some);
+        let mut all = Vec::new();
+        for stale in stale.into_iter().chain([None]) {
+            for difference in [None, Some(Difference::Undecided), Some(Difference::Diverged)] {
+                for (lost_head, is_corrupt) in [(0..0, false), (0..0, true), (10..20, false), (10..20, true)] {
+                    let corrupt = is_corrupt.then(|| (30, "wrong checksum".to_owned())).into_iter().collect();
+                    all.push(Integrity { stale, lost_head, corrupt, difference, given_up: 0..0 });
+                }
+            }
+        }
+        all
+    }
+
+    /// The table of decision 16. A combination of findings may do only what each of them allows.
+    #[test]
+    fn each_finding_restricts_a_replica_as_the_table_says() {
+        for it in all() {
+            // Leads first, replicates, gives a range, gives its log.
+            let rows = [
+                (it.stale.is_some(), [true, true, false, false]),
+                (!it.lost_head.is_empty(), [false, true, true, false]),
+                (!it.corrupt.is_empty(), [false, true, true, false]),
+                (it.difference == Some(Difference::Undecided), [false, true, false, false]),
+                (it.difference == Some(Difference::Diverged), [false, false, false, false]),
+            ];
+            let expected = [0, 1, 2, 3].map(|column| rows.iter().all(|(applies, row)| !applies || row[column]));
+            assert_eq!(
+                [it.is_complete(), it.may_replicate(), it.may_give_range(), it.may_give_log()],
+                expected,
+                "{it:?}"
+            );
+            assert_eq!(it.trust(true) == Trust::Synced, it == Integrity::default(), "{it:?}");
+            assert_eq!(it.reason().is_some(), it.needs_repair(), "{it:?}");
+        }
+    }
+
+    /// After a second restart, a log that had lost its end served as a source of repairs.
+    #[test]
+    fn a_restart_allows_nothing_more() {
+        let allowed = |it: &Integrity| [it.is_complete(), it.may_replicate(), it.may_give_range(), it.may_give_log()];
+        for before in all() {
+            let mut after = Integrity { lost_head: before.lost_head.clone(), ..Integrity::default() };
+            after.restore(before.clone());
+            assert_eq!(allowed(&after), allowed(&before), "{before:?}");
+            assert_eq!(after.has_outdated_high_watermark(), before.has_outdated_high_watermark());
+            assert!(!after.has_no_log(), "an empty log would replace one that cannot be opened");
+
+            after.restore(Integrity::default());
+            assert_eq!(allowed(&after), allowed(&before), "the file of another log dir is older");
+        }
+    }
+
+    #[test]
+    fn no_comparison_ends_a_divergence() {
+        for (mut it, differs) in all().into_iter().flat_map(|it| [(it.clone(), true), (it, false)]) {
+            let may_replicate = it.may_replicate();
+            it.on_comparison(differs);
+            assert_eq!((it.may_replicate(), it.difference.is_some()), (may_replicate, differs || !may_replicate));
+        }
+    }
+}
