@@ -3,7 +3,7 @@
 //! ```text
 //! <topic>-<partition>.<id>-stray/                        a whole log
 //! <topic>-<partition>.<id>-stray/own-from-<offset>       an empty file: another cluster has the records below that offset
-//! <topic>-<partition>.<id>-stray/kept-because.tmp        why a reassignment has not deleted it; a start of the log removes this
+//! <topic>-<partition>.<id>-stray/kept-because.tmp        why a reassignment or a rebuild has kept it; a start of the log removes this
 //! <base offset>.<topic>-<partition>.<time>.aside.log     batches that a recovery or a truncation has cut from a log
 //! <base offset>.<topic>-<partition>.<time>.damaged       bad bytes that healing has taken from a segment
 //! ```
@@ -51,7 +51,7 @@ pub struct Aside {
     pub partition: Option<TopicPartition>,
     /// The source of a mirror has the records below this offset, except for their open transactions.
     pub own_from: Option<Offset>,
-    /// Why a log that was reassigned to other brokers was not deleted.
+    /// Why a log was kept after a reassignment or a rebuild.
     pub kept_because: Option<String>,
 }
 
@@ -104,6 +104,11 @@ pub fn note_own_from(disk: &dyn Disk, dir: &Path, offset: Offset) -> Result<(), 
 pub fn note_reason(disk: &dyn Disk, dir: &Path, reason: &str) -> Result<(), DiskError> {
     let (path, len) = (dir.join(KEPT_BECAUSE), reason.floor_char_boundary(REASON_BYTES_MAX as usize));
     disk.replace(&path, &reason.as_bytes()[..len]).map_err(DiskError::new("write", &path))
+}
+
+/// Whether a directory has an [`Aside::kept_because`]. Such a log was replaced on purpose.
+pub fn has_reason(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.exists(&dir.join(KEPT_BECAUSE)).unwrap_or(false)
 }
 
 /// What a file that lies aside holds.

@@ -19,13 +19,14 @@ mod groups;
 mod key_map;
 mod transactions;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use milena_protocol::legacy::MessageView;
 use milena_protocol::legacy::message_set::MessageSetError;
 use milena_protocol::records::records;
-use milena_protocol::types::{Offset, ProducerId, Timestamp};
+use milena_protocol::types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 use crate::disk::PIECE_BYTES;
 use crate::error::{CorruptFile, DiskError, ReadError};
@@ -218,6 +219,7 @@ impl Cleaner {
             log,
             keys,
             transactions: Transactions::default(),
+            leader_epoch: Cell::new(0),
             groups,
             clean_until,
             end,
@@ -362,6 +364,8 @@ pub struct Round<'c> {
     log: Cleanable,
     keys: KeyMap,
     transactions: Transactions,
+    /// Of the last batch so far.
+    leader_epoch: Cell<LeaderEpoch>,
     groups: VecDeque<Vec<Arc<Segment>>>,
     clean_until: Timestamp,
     /// Where the dirty part ends that was to be cleaned.
@@ -433,6 +437,7 @@ impl Round<'_> {
                 retains_old_tombstones: source.last_modified()? > self.clean_until,
                 cleaned_everywhere: self.log.cleaned_everywhere,
                 end_offset: self.end,
+                leader_epoch: &self.leader_epoch,
             };
             let scratch = &mut self.cleaner.scratch;
             let file = source.log_file()?;

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! This file opens, rolls, syncs and closes a log. `append` makes it longer; `cut`, `set_aside` and `compact` make it
-//! shorter; `move_to` moves it to another log dir. A full disk changes nothing, a broken one takes the log offline.
+//! shorter; `move_to` moves it to another log dir, and `rebuild` replaces it. A full disk changes nothing, a broken one takes the log offline.
 //! Syncing happens outside the append lock ([`SyncHandle`]).
 //! Source: `UnifiedLog`, `LocalLog`. Absent: high watermark (the broker's; passed in), timers.
 
@@ -19,10 +19,11 @@ mod epochs;
 mod future_log;
 mod history;
 mod invariants;
-mod lost_head;
+mod lost;
 mod mend;
 mod mirror;
 mod move_to;
+mod rebuild;
 mod set_aside;
 mod synced_mark;
 mod tiered;
@@ -58,6 +59,7 @@ pub(crate) use future_log::UNFINISHED_MOVE;
 pub use future_log::{FutureLog, FutureReplica, Movable, MoveError};
 pub use mirror::MIRRORED_OFFSET_MAX;
 pub use move_to::Moved;
+pub use rebuild::Rebuild;
 
 /// A producer that wrote to this log (DescribeProducers).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,6 +176,7 @@ impl Log {
             first_unstable_offset: None,
             first_dirty_offset,
             may_have_holes: open.may_have_holes() || loaded.report.has_unlisted_holes,
+            vanished: (!loaded.vanished.is_empty()).then(|| loaded.vanished.into()),
             leader_epochs: Arc::clone(&leader_epochs),
             stop_offset: None,
         };

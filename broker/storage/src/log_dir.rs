@@ -22,6 +22,7 @@ mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -342,20 +343,32 @@ impl LogDir {
     ) -> Result<(Log, RecoveryReport), StorageError> {
         Log::open(OpenLog {
             first_dirty_offset,
-            disk: Arc::clone(&self.disk),
-            descriptors: Arc::clone(&self.descriptors),
-            dir: self.partition_path(&load.topic_partition),
             recovery_point: recovery_point.unwrap_or(0),
             log_start_offset,
-            topic_partition: load.topic_partition,
-            topic_id: load.topic_id,
-            config: load.config,
             // A clean stop lists every log. One that is not listed was not there: nobody closed it.
             clean_shutdown: self.was_clean_shutdown() && recovery_point.is_some(),
             is_foreign: self.was_clean_shutdown() && recovery_point.is_none(),
+            ..self.to_open(load)
+        })
+    }
+
+    /// How to open a log of this log dir of which no checkpoint knows.
+    pub fn to_open(&self, load: LoadLog) -> OpenLog {
+        OpenLog {
+            disk: Arc::clone(&self.disk),
+            descriptors: Arc::clone(&self.descriptors),
+            dir: self.partition_path(&load.topic_partition),
+            topic_partition: load.topic_partition,
+            topic_id: load.topic_id,
+            config: load.config,
+            recovery_point: 0,
+            log_start_offset: 0,
+            first_dirty_offset: None,
+            clean_shutdown: false,
+            is_foreign: false,
             now: load.now,
             producer_id_expiration_ms: load.producer_id_expiration_ms,
-        })
+        }
     }
 
     /// What a checkpoint listed for a partition when this directory was opened; `None` once the partition was opened.
@@ -363,11 +376,16 @@ impl LogDir {
         self.checkpoints.lock().get(&checkpoint)?.get(partition).copied()
     }
 
-    /// Lets a log that is not open count as not compacted from `offset` on, if it counted as compacted there.
-    pub fn mark_dirty(&self, partition: &TopicPartition, offset: Offset) {
-        let mut checkpoints = self.checkpoints.lock();
-        if let Some(dirty) = checkpoints.get_mut(&OffsetCheckpoint::Cleaner).and_then(|it| it.get_mut(partition)) {
-            *dirty = offset.min(*dirty);
+    /// As [`Log::prepare_rebuild`], for a log that is not open. The copy has these offsets, and is committed up to `high_watermark`.
+    pub fn prepare_rebuild(&self, partition: &TopicPartition, copy: &Range<Offset>, high_watermark: Offset) {
+        for (checkpoint, entries) in &mut *self.checkpoints.lock() {
+            let known = entries.entry(partition.clone()).or_default();
+            *known = (*known).min(match checkpoint {
+                OffsetCheckpoint::RecoveryPoint => copy.end,
+                OffsetCheckpoint::LogStartOffset => copy.start,
+                OffsetCheckpoint::HighWatermark => high_watermark,
+                OffsetCheckpoint::Cleaner => 0,
+            });
         }
     }
 

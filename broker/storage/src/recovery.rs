@@ -46,6 +46,8 @@ pub(crate) struct Loaded {
     pub(crate) log_start_offset: Offset,
     /// Where the leader epochs say that the log began, if that is below its start.
     pub(crate) lost_from: Option<Offset>,
+    /// The base offsets of the segments that a compacted log has lost.
+    pub(crate) vanished: Vec<Offset>,
     pub(crate) log_end_offset: Offset,
     pub(crate) producers: ProducerState,
     /// Offsets of the `.snapshot` files, ascending.
@@ -64,8 +66,15 @@ pub(crate) struct Loaded {
 
 pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, StorageError> {
     let report = RecoveryReport::default();
-    let mut loader =
-        Loader { open, place, report, names_changed: false, has_written_topic_id: false, lacks_snapshots: false };
+    let mut loader = Loader {
+        open,
+        place,
+        report,
+        vanished: Vec::new(),
+        names_changed: false,
+        has_written_topic_id: false,
+        lacks_snapshots: false,
+    };
     loader.create_dir()?;
     let listing = loader.finish_interrupted_work()?;
     loader.topic_id(&listing)?;
@@ -76,10 +85,20 @@ pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, Storage
     loader.load(&files, snapshots, &listing)
 }
 
+/// Whether this offset lies between the last batch of one segment and the next segment.
+pub(crate) fn is_hole_at(segments: &[Arc<Segment>], offset: Offset) -> Result<bool, ReadError> {
+    let later = segments.partition_point(|segment| segment.base_offset() <= offset);
+    match segments[..later].last().filter(|before| before.base_offset() < offset && later < segments.len()) {
+        Some(before) => Ok(before.find(offset, before.size())?.is_none()),
+        None => Ok(false),
+    }
+}
+
 struct Loader<'a> {
     open: &'a OpenLog,
     place: &'a Arc<Place>,
     report: RecoveryReport,
+    vanished: Vec<Offset>,
     names_changed: bool,
     has_written_topic_id: bool,
     /// A snapshot could not be written because the disk is full.
@@ -152,15 +171,32 @@ impl Loader<'_> {
                     (Some(files), INDEX) => files.offset_index_bytes = Some(entry.len),
                     (Some(files), TIME_INDEX) => files.time_index_bytes = Some(entry.len),
                     (Some(files), _) => files.has_transaction_index = true,
-                    (None, _) => orphans.push(entry.name.clone()),
+                    (None, _) => orphans.push((base, &entry.name)),
                 }
             }
         }
 
-        for name in orphans {
-            self.remove(&name)?;
+        self.vanished.clear();
+        for (base_offset, name) in orphans {
+            if self.has_vanished(base_offset, &files) {
+                self.vanished.push(base_offset);
+            } else {
+                self.remove(name)?;
+            }
         }
         Ok((files, snapshots))
+    }
+
+    /// Whether an index without its segment shows a loss. Any other log shows that by its hole.
+    fn has_vanished(&self, base_offset: Offset, files: &BTreeMap<Offset, SegmentFiles>) -> bool {
+        let neighbours = files.range(..base_offset).next_back().into_iter().chain(files.range(base_offset..).next());
+        let existing =
+            |(base, files): (&Offset, _)| Arc::new(Segment::existing(self.place, *base, files, self.open.now));
+        let was_synced = self.open.clean_shutdown || base_offset < self.open.recovery_point;
+        self.open.may_have_holes()
+            && was_synced
+            && base_offset > self.open.log_start_offset
+            && is_hole_at(&neighbours.map(existing).collect::<Vec<_>>(), base_offset).unwrap_or(true)
     }
 
     fn load(
@@ -260,6 +296,7 @@ impl Loader<'_> {
             segments,
             log_start_offset,
             lost_from,
+            vanished: self.vanished,
             log_end_offset,
             producers,
             snapshots,

@@ -94,9 +94,14 @@ impl DamagedLog {
         }
 
         let bases = offsets_of(&listing, LOG);
-        let segments =
-            (0..).zip(&bases).map(|(index, base)| self.inspect_segment(*base, bases.get(index + 1).copied()));
-        let segments = segments.collect::<Result<Vec<_>, _>>()?;
+        let indexed = [INDEX, TIME_INDEX].into_iter().flat_map(|suffix| offsets_of(&listing, suffix));
+        let vanished: Vec<Offset> = indexed.filter(|base| bases.binary_search(base).is_err()).collect();
+        let inspect = |(index, base): (usize, &Offset)| {
+            let next_base = bases.get(index + 1).copied();
+            let lacks_next = vanished.iter().any(|it| it > base && Some(*it) < next_base);
+            self.inspect_segment(*base, next_base, lacks_next)
+        };
+        let segments = bases.iter().enumerate().map(inspect).collect::<Result<Vec<_>, _>>()?;
 
         let is_damaged = segments.iter().any(|segment| !segment.losses.is_empty());
         let restored = if is_damaged { self.restore_markers(&listing, &segments)? } else { Restored::default() };
@@ -108,7 +113,13 @@ impl DamagedLog {
         Ok(Repair { log: self, segments, leader_epochs, restored })
     }
 
-    fn inspect_segment(&self, base_offset: Offset, next_base: Option<Offset>) -> Result<Inspected, DiskError> {
+    /// `lacks_next` says that an index shows a vanished segment between this one and `next_base`.
+    fn inspect_segment(
+        &self,
+        base_offset: Offset,
+        next_base: Option<Offset>,
+        lacks_next: bool,
+    ) -> Result<Inspected, DiskError> {
         let path = self.path(base_offset, LOG);
         let limit = next_base.unwrap_or(Offset::MAX).min(base_offset.saturating_add(SEGMENT_OFFSETS_MAX));
         let end_offset = next_base.unwrap_or(self.known_end_offset).min(limit);
@@ -124,8 +135,8 @@ impl DamagedLog {
         let end = Run { bytes: len..len, offsets: end_offset..end_offset, batches: 0, begins_with_old_message: false };
         for run in runs.iter().chain([&end]) {
             let (bytes, offsets) = (position..run.bytes.start, offset..run.offsets.start.max(offset));
-            let is_log_end = next_base.is_none() && run.batches == 0;
-            let may_be_hole = run.begins_with_old_message || (self.is_compacted && !is_log_end);
+            let must_be_whole = (next_base.is_none() || lacks_next) && run.batches == 0;
+            let may_be_hole = run.begins_with_old_message || (self.is_compacted && !must_be_whole);
             if !bytes.is_empty() || !(offsets.is_empty() || may_be_hole) {
                 losses.push(Loss { path: path.clone(), bytes, offsets, stays_hole: run.begins_with_old_message });
             }

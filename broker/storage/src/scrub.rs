@@ -1,7 +1,7 @@
 //! Finds damage in a log, sums the log up for a comparison with other replicas, and mends it with their batches.
 //!
 //! ```text
-//! digest    reads a range from the device, checks it, and sums it up        walk, indexes, live_keys
+//! digest    reads a range from the device, checks it, and sums it up        walk, indexes, live_keys, key_table
 //! source    gives another replica the sound batches of a range              survey
 //! mending   builds new segments from sound batches, its own and theirs      survey, transactions
 //! ```
@@ -14,6 +14,7 @@ mod device;
 mod digest;
 mod error;
 mod indexes;
+mod key_table;
 mod live_keys;
 mod mending;
 mod source;
@@ -24,6 +25,7 @@ mod walk;
 pub use closed_log::ClosedLog;
 pub use digest::{Digest, Method, Question};
 pub use error::ScrubError;
+pub use key_table::KeyTable;
 pub use mending::{Aim, Mended, Mending};
 pub use source::{Piece, Wanted};
 pub use walk::Damage;

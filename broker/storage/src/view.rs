@@ -69,6 +69,8 @@ pub(crate) struct View {
     pub(crate) keys_end: Offset,
     /// Whether compaction may have left holes between segments.
     pub(crate) may_have_holes: bool,
+    /// The base offsets of segments that have vanished from a compacted log. These holes are not the work of compaction.
+    pub(crate) vanished: Option<Arc<[Offset]>>,
     pub(crate) leader_epochs: Arc<LeaderEpochs>,
     /// Where the records of a mirror's source end.
     pub(crate) stop_offset: Option<Offset>,
@@ -87,6 +89,8 @@ pub struct LogReader {
 pub struct Bounds {
     /// First offset of the log.
     pub log_start_offset: Offset,
+    /// See [`LogReader::deleted_end`].
+    pub deleted_end: Offset,
     /// End of the log, exclusive.
     pub log_end_offset: Offset,
     /// See [`LogReader::last_stable_offset`].
@@ -146,6 +150,7 @@ impl LogReader {
         let view = self.view.read();
         Bounds {
             log_start_offset: view.log_start_offset,
+            deleted_end: view.lost_from.unwrap_or(view.log_start_offset),
             log_end_offset: view.log_end_offset,
             last_stable_offset: view.first_unstable_offset.map_or(high_watermark, |it| it.min(high_watermark)),
             epoch_end: view.leader_epochs.end_offset_for(leader_epoch.max(-1), view.log_end_offset),
@@ -183,6 +188,13 @@ impl LogReader {
         view.lost_from.unwrap_or(view.log_start_offset)
     }
 
+    /// The base offsets of the segments after which another one has vanished. Only a compacted log has these.
+    pub fn before_vanished(&self) -> Vec<Offset> {
+        let view = self.view.read();
+        let closed = (0..view.segments.len() - 1).filter(|index| view.precedes_vanished(*index));
+        closed.map(|index| view.segments[index].base_offset()).collect()
+    }
+
     /// Whether a segment with records begins at this offset, or a closed one without any.
     pub fn has_segment(&self, base_offset: Offset) -> bool {
         let view = self.view.read();
@@ -205,6 +217,19 @@ impl LogReader {
     /// Whether the log is compacted, or was at some time.
     pub fn is_compacted(&self) -> bool {
         self.view.read().may_have_holes
+    }
+
+    /// The offsets that the segment with this offset may hold.
+    pub fn segment_around(&self, offset: Offset) -> std::ops::Range<Offset> {
+        let view = self.view.read();
+        let index = view.segment_of(offset);
+        view.segments[index].base_offset()..view.end_of(index)
+    }
+
+    /// Bytes of the segments that hold these offsets.
+    pub fn bytes_of_segments(&self, offsets: &std::ops::Range<Offset>) -> u64 {
+        let view = self.view();
+        (view.segment_of(offsets.start)..=view.segment_of(offsets.end - 1)).map(|index| view.limit(index)).sum()
     }
 
     /// Bytes of all .log files.
@@ -498,7 +523,12 @@ impl View {
     /// Whether a hole between a segment and the next one is no sign of damage.
     pub(crate) fn may_end_early(&self, index: usize) -> bool {
         let is_wide = |segment: &Arc<Segment>| self.end_of(index + 1) - segment.base_offset() >= WIDE_GAP;
-        self.may_have_holes || self.segments.get(index).is_some_and(is_wide)
+        (self.may_have_holes && !self.precedes_vanished(index)) || self.segments.get(index).is_some_and(is_wide)
+    }
+
+    fn precedes_vanished(&self, index: usize) -> bool {
+        let mut vanished = self.vanished.iter().flat_map(|bases| bases.iter());
+        vanished.any(|base| *base > self.log_start_offset && self.segment_of(*base) == index)
     }
 
     /// Whether no segment follows this one.

@@ -1,11 +1,12 @@
 //! What is left of one batch. Pure: bytes in, bytes out.
 //!
 //! A batch of which everything stays is copied as it is. One that loses records keeps its offsets, its producer with its sequences, its leader epoch and its codec; one
-//! that loses all of them goes, unless it is the last of a living producer or of the round: then its header stays, with no
+//! that loses all of them goes, unless it is the last of a living producer or of the round, or the first of a leader epoch: then its header stays, with no
 //! record after it. Tombstones and markers of which nothing else is left get a delete horizon when they are first met, and
 //! go after it. Messages of formats 0 and 1 become batches. Source: `Cleaner.cleanInto`, `shouldRetainRecord`,
 //! `MemoryRecords.filterTo`.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use milena_protocol::compression::{Codec, CompressionError, decompress_into};
@@ -16,7 +17,7 @@ use milena_protocol::record_batch::{
     Attributes, BATCH_HEADER_BYTES, BatchHeader, BatchView, LOG_OVERHEAD, recompute_crc,
 };
 use milena_protocol::records::{BatchBuilder, RecordError, records};
-use milena_protocol::types::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::CleaningStats;
@@ -82,6 +83,8 @@ pub(super) struct Filter<'a> {
     pub(super) cleaned_everywhere: Offset,
     /// Where the round ends, exclusive.
     pub(super) end_offset: Offset,
+    /// The leader epoch of the previous batch; 0 before the first one.
+    pub(super) leader_epoch: &'a Cell<LeaderEpoch>,
 }
 
 /// What is to be done with a batch, before its records are looked at.
@@ -89,8 +92,8 @@ pub(super) struct Filter<'a> {
 struct Verdict {
     /// None of its records stays.
     discards_records: bool,
-    /// Its header stays even if no record does.
-    keeps_header: bool,
+    /// The header that stays even if no record does.
+    kept_header: Option<BatchHeader>,
     /// It is a marker of a transaction of which nothing else is left.
     is_marker_of_nothing: bool,
 }
@@ -158,7 +161,7 @@ impl Filter<'_> {
         stats.held_batches += i64::from(self.is_past_horizon(header) && !self.is_cleaned_everywhere(header));
         if verdict.discards_records {
             stats.records_read += i64::from(header.records_count);
-            if verdict.keeps_header {
+            if let Some(header) = &verdict.kept_header {
                 write_empty(header, output);
             }
             return Ok(());
@@ -184,7 +187,7 @@ impl Filter<'_> {
         stats.records_read += i64::from(header.records_count);
         stats.records_written += i64::from(kept);
         if kept == 0 {
-            if verdict.keeps_header {
+            if let Some(header) = &verdict.kept_header {
                 write_empty(header, output);
             }
             return Ok(());
@@ -248,8 +251,8 @@ impl Filter<'_> {
         }
         stats.records_written += kept.len() as i64;
         let Some((first, last)) = first_and_last else {
-            if verdict.keeps_header {
-                write_empty(&header, output);
+            if let Some(header) = &verdict.kept_header {
+                write_empty(header, output);
             }
             return Ok(());
         };
@@ -278,11 +281,14 @@ impl Filter<'_> {
             Some(last_data_offset) => header.last_offset() == last_data_offset,
             None => is_control && header.producer_epoch == last.producer_epoch,
         });
-        Verdict {
-            discards_records,
-            keeps_header: is_last_of_producer || header.next_offset() == self.end_offset,
-            is_marker_of_nothing: is_settled && is_control,
-        }
+        let begins_epoch = self.leader_epoch.replace(header.leader_epoch).max(0) < header.leader_epoch;
+        let kept_header = if is_last_of_producer || header.next_offset() == self.end_offset {
+            Some(*header)
+        } else {
+            // A replica that copies this log learns its leader epochs only from the batches.
+            begins_epoch.then(|| without_transaction(header))
+        };
+        Verdict { discards_records, kept_header, is_marker_of_nothing: is_settled && is_control }
     }
 
     fn keeps(
@@ -320,6 +326,15 @@ impl Filter<'_> {
     fn is_newest(&self, hash: KeyHash, offset: Offset) -> bool {
         self.keys.get(hash).is_none_or(|last| offset >= last)
     }
+}
+
+/// The header of a transactional batch would keep its marker from expiring.
+fn without_transaction(header: &BatchHeader) -> BatchHeader {
+    if !header.attributes.is_transactional() {
+        return *header;
+    }
+    let attributes = header.attributes.with_transactional(false).with_control(false);
+    BatchHeader { attributes, producer_id: -1, producer_epoch: -1, base_sequence: -1, ..*header }
 }
 
 /// A header without records, which remembers offsets and sequences.

@@ -30,26 +30,13 @@ impl Log {
         self.roll(now)
     }
 
-    /// The log counts as not compacted from `offset` on. Write the cleaner's checkpoint before [`Log::mend`]: copied batches may
-    /// have old values of keys, which must go before their tombstones do.
-    pub fn mark_dirty(&mut self, offset: Offset) {
-        self.first_dirty_offset = self.first_dirty_offset.map(|dirty| dirty.min(offset));
-        self.publish();
-    }
-
     /// Lets the segments of a [finished](Mending::finish) mending take the place of the old ones. A sync that is under way does
     /// not count afterwards.
     ///
     /// # Errors
     /// Those of the disk. On a full one the segments stay as they were.
     pub fn mend(&mut self, mending: &mut Mending) -> Result<Replacement, StorageError> {
-        // No marker will end a transaction that the log does not know to be open.
-        let is_open = |(producer_id, first_offset): (&i64, &Offset)| {
-            let known = self.producers.producer(*producer_id).and_then(|entry| entry.current_txn_first_offset);
-            known.is_some_and(|known| known <= *first_offset)
-        };
-        let is_current =
-            !self.is_offline && !self.reader.was_cut_since(mending.cuts) && mending.aborts.unended.iter().all(is_open);
+        let is_current = !self.is_offline && !self.reader.was_cut_since(mending.cuts);
         let (offsets, is_head) = (mending.mended().offsets.clone(), mending.old().is_empty());
         let is_lost = self.lost_from.is_some_and(|from| from <= offsets.start) && self.log_start_offset == offsets.end;
         let first = if is_head { is_lost.then_some(0) } else { self.position_of(mending.old()) };
@@ -66,7 +53,6 @@ impl Log {
 
         // As after a truncation, a move copies the files again, and a read that fails in the old segments proves nothing.
         self.truncations += 1;
-        self.reader.publish(|view| view.keys_end = view.keys_end.max(mending.keys_end).min(view.log_end_offset));
         self.reader.note_cut();
         // After a failure these may be the only files of their records, so the mending must not be able to abandon them.
         let new = std::mem::take(&mut mending.new);

@@ -134,7 +134,7 @@ impl Log {
 }
 
 /// Give a partition's directory another name for good.
-fn rename(place: &Place, to: &Path) -> Result<(), DiskError> {
+pub(super) fn rename(place: &Place, to: &Path) -> Result<(), DiskError> {
     place.rename_dir(to)?;
     let parent = to.parent().unwrap_or(Path::new("."));
     place.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))

@@ -17,7 +17,7 @@ use super::Log;
 use crate::aside::{self, Shelf};
 use crate::error::{DiskError, StorageError};
 use crate::removal::Reason;
-use crate::segment::{LOG, PREFIX, Segment};
+use crate::segment::{LOG, PREFIX, SNAPSHOT, Segment};
 
 /// The part of a segment that has been copied.
 #[derive(Clone, Copy, Debug)]
@@ -65,29 +65,38 @@ impl Log {
         Ok(true)
     }
 
-    /// Sets all records aside. The log then starts and ends at 0. Call [`Log::prepare_truncation`] first.
+    /// Raises the log start to `offset`, and sets the records below it aside.
     ///
-    /// The oldest segment goes first. So a crash leaves the newest records or none, and never a log that looks like a follower's
-    /// that only lags.
+    /// The segments go before the start moves. After a crash, the log then seems to have lost them, and retention deletes nothing.
     ///
     /// # Errors
-    /// Those of the disk.
-    pub fn set_all_aside(&mut self, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
+    /// Those of the disk. Without room for a part of the segment that holds `offset`, the log stays as it is.
+    pub fn start_keeping(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
         self.check_online()?;
-        self.check_room_for_empty_file()?;
         let (dir, partition) = (self.place.dir(), self.topic_partition.clone());
         let shelf = Shelf { dir: &dir, partition: &partition, now };
+        let below = self.segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1);
+        let holding = Arc::clone(&self.segments[below]);
 
+        // A batch may have records on both sides.
+        let found = holding.find(offset, holding.size())?;
+        let end = found.map_or(holding.size(), |it| it.position + if it.base_offset < offset { it.size } else { 0 });
+        if end > 0 {
+            shelf.copy(&holding, std::slice::from_ref(&(0..end))).map_err(|error| self.broken_unless_full(error))?;
+        }
+        self.save_history_up_to(holding.base_offset());
         self.cutting(|log| {
-            // An empty segment that stayed alone would make the log start at its offset.
-            for segment in log.segments.iter().filter(|segment| segment.size() == 0) {
-                log.remove_segment(segment, Reason::NoRecords)?;
-            }
-            for segment in log.segments.iter().filter(|segment| segment.size() > 0) {
-                shelf.take(segment)?;
+            log.unsynced.sync_path(log.place.disk(), &log.place.path(holding.base_offset(), SNAPSHOT))?;
+            for segment in &log.segments[..below] {
+                if segment.size() > 0 {
+                    shelf.take(segment)?;
+                }
+                log.unsynced.forget_segment(segment);
                 log.remove_segment(segment, reason)?;
             }
-            log.restart_at(0, None, now, reason)
+            log.segments = log.segments[below..].into();
+            log.increment_log_start_offset(offset, reason)?;
+            Ok(log.sync_first_epoch()?)
         })
     }
 

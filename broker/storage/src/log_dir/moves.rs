@@ -5,6 +5,7 @@
 //! | `t-0` | `t-0.<id>-future` | while it was copied | leaves it; the broker copies anew |
 //! | `t-0.<id>-delete` | `t-0.<id>-future` | between the two renames | gives the copy its name |
 //! | `t-0` | `t-0` with a note | after the second rename had failed | removes the copy |
+//! | `t-0.<id>-stray`, `t-0.<id>-future` | | between the two renames of a [rebuild](crate::Rebuild) | gives the copy its name |
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::{LogDir, PartitionDir, PartitionDirKind};
 use crate::descriptors::BoundedDisk;
 use crate::error::DiskError;
 use crate::log::{FutureLog, UNFINISHED_MOVE};
-use crate::partition_dir::unique_dir_name;
+use crate::partition_dir::{parse_dir_name, unique_dir_name};
 
 impl LogDir {
     /// Begin to move a partition to this log dir. `unique` is that of the copy that a stop interrupted, or a new one.
@@ -54,6 +55,15 @@ impl LogDir {
         self.rename(copy, &copy.topic_partition.to_string())
     }
 
+    fn finish_rebuild(&self, copy: &PartitionDir) -> Result<(), DiskError> {
+        let note = self.disk.read(&copy.path.join(UNFINISHED_MOVE)).unwrap_or_default();
+        let named = str::from_utf8(&note).ok().and_then(parse_dir_name).map(|(partition, _)| partition);
+        let name = named.as_ref().unwrap_or(&copy.topic_partition);
+        // An earlier release may have run meanwhile, and created another log.
+        let is_taken = self.disk.metadata(&self.partition_path(name)).is_ok();
+        if is_taken { Ok(()) } else { self.rename(copy, &name.to_string()) }
+    }
+
     fn rename(&self, partition: &PartitionDir, name: &str) -> Result<(), DiskError> {
         let renamed = self.disk.rename(&partition.path, &self.path.join(name));
         renamed.map_err(DiskError::new("rename", &partition.path))?;
@@ -71,11 +81,14 @@ pub fn finish_moves(dirs: &[LogDir]) -> Result<(), DiskError> {
         found.extend(dir.partitions()?.into_iter().map(|partition| (dir, partition)));
     }
 
-    // A copy whose old directory is already renamed for deletion is the log.
+    // A copy whose old directory is already renamed is the log.
     let of_kind = |kind: PartitionDirKind| found.iter().filter(move |(_, partition)| partition.kind == kind);
     for (dir, copy) in of_kind(PartitionDirKind::Future) {
-        if of_kind(PartitionDirKind::Deleted).any(|(_, old)| old.unique.is_some() && old.unique == copy.unique) {
+        let replaces = |kind| of_kind(kind).any(|(_, old)| old.unique.is_some() && old.unique == copy.unique);
+        if replaces(PartitionDirKind::Deleted) {
             dir.promote(copy)?;
+        } else if replaces(PartitionDirKind::Stray) {
+            dir.finish_rebuild(copy)?;
         }
     }
 

@@ -99,6 +99,9 @@ impl Loader<'_> {
         }
 
         if let Some((first, end)) = replaced {
+            // The last old segments may have left only indexes, which would look like a loss.
+            let logs = listing.iter().filter_map(|entry| parse_offset(entry.name.strip_suffix(LOG)?));
+            let end = logs.filter(|base| *base >= end).min().unwrap_or(end);
             for entry in listing.iter().filter(|entry| !swaps.contains(&entry.name)) {
                 let is_segment_file =
                     [LOG, INDEX, TIME_INDEX, TRANSACTION_INDEX].iter().any(|suffix| entry.name.ends_with(suffix));

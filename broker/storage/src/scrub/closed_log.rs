@@ -23,8 +23,8 @@ pub struct ClosedLog {
     pub log_end_offset: Option<Offset>,
     /// Whether it is compacted, or was at some time.
     pub is_compacted: bool,
-    /// See [`LogReader::keys_end`].
-    pub keys_end: Offset,
+    /// See [`LogReader::first_dirty_offset`].
+    pub first_dirty_offset: Option<Offset>,
     /// Where the records of a mirror's source end.
     pub stop_offset: Option<Offset>,
 }
@@ -58,9 +58,10 @@ impl ClosedLog {
             lost_from: None,
             log_end_offset: self.log_end_offset.unwrap_or(last.base_offset().saturating_add(1 << 31)),
             first_unstable_offset: None,
-            first_dirty_offset: None,
-            keys_end: self.keys_end,
+            first_dirty_offset: self.first_dirty_offset,
+            keys_end: 0,
             may_have_holes: self.is_compacted,
+            vanished: None,
             leader_epochs: Arc::new(checkpoint::decode_epochs(&epochs).unwrap_or_default()),
             stop_offset: self.stop_offset,
             segments,

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
 use super::error::ScrubError;
+use super::key_table::KeyTable;
 use super::live_keys::LiveKeys;
 use super::walk::{Damage, Walk};
 use crate::compaction::Pace;
@@ -35,7 +36,7 @@ pub enum Method {
         end: Offset,
         /// Records without a key count from this offset on. The cleaner removes those before it.
         keyless_from: Offset,
-        /// Whether a key may also repeat in the part that counts as compacted. That takes more memory, or more passes.
+        /// Whether a key may also repeat in the part that counts as compacted. That takes more memory, or a temporary file.
         is_thorough: bool,
     },
     /// Sums up nothing, but lists the keys of the committed records.
@@ -66,6 +67,9 @@ pub struct Digest {
     pub is_thinned: bool,
     /// For [`Method::Keys`]: the hash of each key.
     pub keys: BTreeSet<u64>,
+    /// The offset at which the listing must go on, if it has not all keys.
+    #[serde(default)]
+    pub more_keys_from: Option<Offset>,
 }
 
 impl Question {
@@ -117,20 +121,14 @@ impl LogReader {
     /// # Errors
     /// [`ScrubError`]. It is `Changed` if the log lacks a part of the range, or was compacted beyond it.
     pub fn digest(&self, question: &Question, keys_max: usize, pace: &mut Pace<'_>) -> Result<Digest, ScrubError> {
-        self.digest_without(question, &BTreeSet::new(), keys_max, pace)
+        self.digest_with(question, KeyTable::new(self, keys_max, question.secret[0]), pace)
     }
 
-    /// As [`Self::digest`], but no key in `replaced` is live. Another log has [listed](Method::Keys) them with the same secret.
+    /// As [`Self::digest`], with a table that may have [replaced](KeyTable::replace) keys.
     ///
     /// # Errors
     /// As [`Self::digest`].
-    pub fn digest_without(
-        &self,
-        question: &Question,
-        replaced: &BTreeSet<u64>,
-        keys_max: usize,
-        pace: &mut Pace<'_>,
-    ) -> Result<Digest, ScrubError> {
+    pub fn digest_with(&self, question: &Question, table: KeyTable, pace: &mut Pace<'_>) -> Result<Digest, ScrubError> {
         let (mut walk, offsets) = (Walk::new(self), &question.offsets);
         let end = if let Method::LiveKeys { end, .. } = question.method { end } else { offsets.end };
         let first_base = walk.view.segments.first().map_or(0, |first| first.base_offset());
@@ -138,13 +136,11 @@ impl LogReader {
             return Err(ScrubError::Changed);
         }
 
-        let (mut sums, mut keys) = (vec![0; question.buckets()], BTreeSet::new());
+        let (mut sums, mut keys, mut more_keys_from) = (vec![0; question.buckets()], BTreeSet::new(), None);
         let live_keys = |unique_end, keyless_from| LiveKeys {
             offsets: offsets.start..end,
             unique_end,
             keyless_from,
-            keys_max,
-            replaced,
             secret: question.secret,
         };
         let mut add = |offset, hash| question.add(&mut sums, offset, hash);
@@ -156,14 +152,16 @@ impl LogReader {
             _ if walk.view.keys_end > end => return Err(ScrubError::Changed),
             Method::LiveKeys { keyless_from, is_thorough, .. } => {
                 let unique_end = walk.view.first_dirty_offset.filter(|_| !is_thorough).unwrap_or(0);
-                live_keys(unique_end, keyless_from).find(&mut walk, pace, &mut add)?;
+                live_keys(unique_end, keyless_from).find(&mut walk, table, pace, &mut add)?;
             }
-            Method::Keys => keys = live_keys(0, Offset::MAX).list(&mut walk, LISTED_KEYS_MAX, pace)?,
+            Method::Keys => {
+                (keys, more_keys_from) = live_keys(0, Offset::MAX).list(&mut walk, LISTED_KEYS_MAX, pace)?;
+            }
         }
 
         let (gaps, is_thinned) = (walk.gaps.values().rev().take(FINDINGS_MAX).copied().collect(), walk.is_thinned);
         let mut damage = walk.finish()?;
         damage.truncate(FINDINGS_MAX);
-        Ok(Digest { sums, damage, gaps, is_thinned, keys })
+        Ok(Digest { sums, damage, gaps, is_thinned, keys, more_keys_from })
     }
 }

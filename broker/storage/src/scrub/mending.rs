@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The log does not change before [`Log::mend`](crate::Log::mend). No sound batch is dropped, unless the operator has chosen
-//! another replica. The caller keeps the cleaner away, which uses the same names.
+//! another replica. A compacted log takes no batches of others, so only its indexes can be mended. The caller keeps the cleaner away, which uses the same names.
 
 mod aborts;
 
@@ -94,7 +94,6 @@ pub struct Mending {
     deleted_end: Offset,
     pub(crate) cuts: Cuts,
     pub(crate) new: Vec<Arc<Segment>>,
-    pub(crate) keys_end: Offset,
     pub(crate) aborts: Aborts,
 }
 
@@ -131,13 +130,8 @@ impl Mending {
         survey.splits_at_gaps = matches!(aim, Aim::Gaps(_));
         let (steps, bad_bytes) = match aim {
             Aim::Replace(_) | Aim::Head(_) => (VecDeque::from([Step::Lost(offsets.clone())]), Vec::new()),
-            // In a compacted log, a start would accept the hole after a closed segment that ends early.
-            Aim::Refused(_, recovery_point) if !view.may_have_holes || view.is_active(replaced.start) => {
-                steps(&survey, survey.runs(0..survey.size, pace)?, recovery_point)
-            }
-            Aim::Damage(_) | Aim::Refused(..) | Aim::Gaps(_) => {
-                steps(&survey, survey.runs(0..survey.size, pace)?, Offset::MAX)
-            }
+            Aim::Refused(_, recovery_point) => steps(&survey, survey.runs(0..survey.size, pace)?, recovery_point),
+            Aim::Damage(_) | Aim::Gaps(_) => steps(&survey, survey.runs(0..survey.size, pace)?, Offset::MAX),
         };
         Ok(Mending {
             aim,
@@ -154,7 +148,6 @@ impl Mending {
             mended: Mended { offsets, ..Mended::default() },
             cuts,
             new: Vec::new(),
-            keys_end: 0,
             aborts: Aborts::default(),
         })
     }
@@ -162,6 +155,12 @@ impl Mending {
     /// What it has done so far.
     pub fn mended(&self) -> &Mended {
         &self.mended
+    }
+
+    /// Whether the log lacks batches that it should have. Otherwise the segment is only written again, with new indexes.
+    pub fn needs_source(&self) -> bool {
+        let is_needed = |offsets: &Range<Offset>| offsets.start.max(self.view.log_start_offset) < offsets.end;
+        self.steps.iter().any(|step| matches!(step, Step::Lost(offsets) if is_needed(offsets)))
     }
 
     /// Copies the log's own batches up to the next offsets that it lacks, and returns these. `None` at the end.
@@ -196,7 +195,7 @@ impl Mending {
                 Ok(batches.len() < WRITE_BYTES)
             })?;
             rest.bytes.start += batches.len() as u64;
-            self.add(&batches, |_| true)?;
+            self.add(&batches)?;
             if !pace(batches.len()) {
                 return Err(ScrubError::Stopped);
             }
@@ -219,6 +218,9 @@ impl Mending {
         let Some(Step::Lost(offsets) | Step::Gap(offsets)) = self.steps.front_mut() else { return Ok(()) };
         let unfit =
             |reason: &dyn std::fmt::Display| ScrubError::Unfit(format!("the copied batches do not fit: {reason}"));
+        if self.view.may_have_holes {
+            return Err(unfit(&"the log is compacted"));
+        }
         let (headers, whole_bytes) = check_replicated(&piece.batches).map_err(|error| unfit(&error))?;
         // The log may have begun inside a batch.
         if let (Aim::Head(_), Some(first), None) = (&self.aim, headers.first(), self.new.last())
@@ -241,12 +243,8 @@ impl Mending {
         if headers.is_empty() {
             self.deleted_end = self.deleted_end.max(piece.end_offset);
         }
-        self.keys_end = self.keys_end.max(piece.keys_end);
         self.mended.copied_bytes += piece.batches.len() as u64;
-        // The cleaner keeps the header of a producer's last batch. Here its marker may be gone, and it would never end.
-        self.add(&piece.batches, |header| {
-            header.records_count > 0 || !header.attributes.is_transactional() || header.attributes.is_control()
-        })
+        self.add(&piece.batches)
     }
 
     /// Skips the offsets that [`Mending::advance`] has asked for, since no replica has them. Returns false if they are required.
@@ -254,13 +252,10 @@ impl Mending {
         self.steps.pop_front_if(|step| matches!(step, Step::Gap(_))).is_some()
     }
 
-    fn add(&mut self, mut batches: &[u8], is_kept: impl Fn(&BatchHeader) -> bool) -> Result<(), ScrubError> {
+    fn add(&mut self, mut batches: &[u8]) -> Result<(), ScrubError> {
         for header in headers(batches) {
             let batch;
             (batch, batches) = batches.split_at(header.size_in_bytes());
-            if !is_kept(&header) {
-                continue;
-            }
 
             // A segment may be larger than `segment.bytes` already. A new one begins where the last batch ends, so no hole appears.
             let bytes_max = self.survey.size.max(self.config.segment_bytes.max(0) as u64).min(i32::MAX as u64);
@@ -303,12 +298,12 @@ impl Mending {
     /// # Errors
     /// [`ScrubError`].
     pub fn finish(&mut self, reader: &LogReader, partition: &TopicPartition) -> Result<(), ScrubError> {
-        // The other replica was compacted, and this log is not. A hole after the segment would count as damage.
+        // The source lacks these offsets too. A hole after the segment would count as damage.
         let (last, rest) = (self.replaced.end - 1, self.next_offset..self.mended.offsets.end);
         let may_be_torn = matches!(self.aim, Aim::Refused(_, recovery_point) if recovery_point < rest.end);
         if !rest.is_empty() && !may_be_torn && !self.view.may_end_early(last) && !self.view.is_active(last) {
             let epoch = self.view.leader_epochs.epoch_for_offset(rest.start).unwrap_or(NO_LEADER_EPOCH);
-            self.add(&empty_batch(rest, epoch), |_| true)?;
+            self.add(&empty_batch(rest, epoch))?;
         }
         self.write()?;
 

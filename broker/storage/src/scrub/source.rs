@@ -4,14 +4,20 @@
 //! that are damaged in different places can mend each other.
 
 use std::ops::Range;
+use std::path::Path;
 
 use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset};
 use serde::{Deserialize, Serialize};
 
 use super::error::ScrubError;
 use super::survey::{Run, Survey};
+use crate::checkpoint::LEADER_EPOCH_CHECKPOINT;
 use crate::compaction::Pace;
+use crate::disk::{DiskFile as _, Open};
+use crate::error::DiskError;
 use crate::offset_index;
+use crate::repair::append_range;
+use crate::segment::{INDEX, LOG, SNAPSHOT, TIME_INDEX, TRANSACTION_INDEX};
 use crate::view::LogReader;
 
 /// The batches that a replica lacks.
@@ -86,6 +92,50 @@ impl LogReader {
             piece.end_offset = view.end_of(index).min(end);
         }
         if self.was_cut_since(cuts) { Err(ScrubError::Changed) } else { Ok(piece) }
+    }
+}
+
+impl LogReader {
+    /// The end of the last sound batch in the last segment. A log that is not open knows its end in no other way.
+    ///
+    /// # Errors
+    /// [`ScrubError`].
+    pub fn sound_end(&self, pace: &mut Pace<'_>) -> Result<Offset, ScrubError> {
+        let view = self.view();
+        let survey = Survey::new(&view, view.segments.len() - 1)?;
+        Ok(survey.runs(0..survey.size, pace)?.last().map_or(survey.offsets.start, |run| run.offsets.end))
+    }
+
+    /// Copies the files of the log into `dir`. Bytes that the device cannot read become zeros, and a missing segment leaves only an index.
+    pub(crate) fn copy_files(&self, dir: &Path, pace: &mut Pace<'_>) -> Result<(), ScrubError> {
+        let view = self.view();
+        let (disk, home) = (view.segments[0].disk(), view.segments[0].place().dir());
+        let listing = disk.read_dir(&home).map_err(DiskError::new("list", &home))?;
+        let suffixes = [TIME_INDEX, TRANSACTION_INDEX, SNAPSHOT, LEADER_EPOCH_CHECKPOINT];
+        // Recovery can do without any of these.
+        for entry in listing.iter().filter(|entry| suffixes.iter().any(|suffix| entry.name.ends_with(suffix))) {
+            let (Ok(bytes), path) = (disk.read(&home.join(&entry.name)), dir.join(&entry.name)) else { continue };
+            disk.replace_unsynced(&path, &bytes).map_err(DiskError::new("write", &path))?;
+        }
+        let create = |base_offset: Offset, suffix| {
+            let path = dir.join(format!("{base_offset:020}{suffix}"));
+            disk.open(&path, Open::Create).map_err(DiskError::new("create", &path))
+        };
+        for base_offset in view.vanished.iter().flat_map(|it| it.iter()) {
+            create(*base_offset, INDEX)?;
+        }
+
+        for (index, segment) in view.segments.iter().enumerate() {
+            let old = Survey::new(&view, index)?;
+            let len = old.file.len().map_err(old.failure())?;
+            let is_missing = len == 0 && old.size > 0 && index > 0 && !view.is_active(index);
+            let new = create(segment.base_offset(), if is_missing { INDEX } else { LOG })?;
+            append_range(&old.file, 0..len, &*new).map_err(DiskError::new("write", dir))?;
+            if !pace(len as usize) {
+                return Err(ScrubError::Stopped);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -51,6 +51,8 @@ pub(super) struct Walk<'a> {
     pub(super) gaps: BTreeMap<usize, Offset>,
     /// Whether a batch lacks records for some of its offsets.
     pub(super) is_thinned: bool,
+    /// Whether it begins at the start of a range, and not of that segment. It then checks no indexes.
+    pub(super) skips_earlier_batches: bool,
 }
 
 /// What a walk knows of the transactions before a batch.
@@ -70,6 +72,7 @@ impl<'a> Walk<'a> {
             damage: BTreeMap::new(),
             gaps: BTreeMap::new(),
             is_thinned: false,
+            skips_earlier_batches: false,
         }
     }
 
@@ -132,10 +135,11 @@ impl<'a> Walk<'a> {
         }
 
         // The indexes of a segment that has left the log may be gone.
-        let indexes = if is_active { None } else { Some(IndexCheck::new(&segment)?) };
+        let indexes = if is_active || self.skips_earlier_batches { None } else { Some(IndexCheck::new(&segment)?) };
         let mut indexes = indexes.filter(|_| segment.is_live());
         let file = opened.reader(size);
-        let mut scan = BatchScan::new(&file, size).starting_at(0, PIECE_BYTES);
+        let first = if self.skips_earlier_batches { segment.find(offsets.start, size)? } else { None };
+        let mut scan = BatchScan::new(&file, size).starting_at(first.map_or(0, |it| it.position), PIECE_BYTES);
         let (mut next_offset, mut beyond) = (segment.base_offset(), 0);
         while let Some(scanned) = scan.next().map_err(|error: ScanError| error.at(&segment.path(LOG)))? {
             let (position, header) = (scanned.position, &scanned.header);

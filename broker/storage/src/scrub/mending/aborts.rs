@@ -1,6 +1,6 @@
 //! The entries of `.txnindex` that mended segments need. They come from the batches, since the old file may be lost or wrong.
 //!
-//! Copied batches may belong to a transaction that this log has never seen whole, or has compacted away. Its marker may lie in a
+//! Copied batches may belong to a transaction that this log has never seen whole. Its marker may lie in a
 //! later segment, whose `.txnindex` then changes too. A hole may also have kept a marker from the log. All that the log has
 //! concluded since is then made again, up to the first snapshot that agrees.
 
@@ -28,10 +28,7 @@ use crate::view::LogReader;
 pub(crate) struct Aborts {
     /// The aborts after them that may be missing or wrong.
     later: Vec<AbortedTransaction>,
-    is_compacted: bool,
-    /// In a compacted log: the first offsets of their transactions that have no marker in the log.
-    pub(crate) unended: BTreeMap<ProducerId, Offset>,
-    /// In other logs: the snapshots at these offsets were taken without the batches of a hole. An open end includes the
+    /// The snapshots at these offsets were taken without the batches of a hole. An open end includes the
     /// producer state in memory.
     pub(crate) outdated: Range<Offset>,
 }
@@ -65,20 +62,20 @@ impl Aborts {
             segment.append_aborted_transactions(&aborted)?;
         }
 
-        let mut aborts = Aborts { is_compacted: view.may_have_holes, ..Aborts::default() };
+        // A compacted log has taken no batches of other replicas.
+        let mut aborts = Aborts::default();
+        if view.may_have_holes {
+            return Ok(aborts);
+        }
         for segment in rest.iter().filter(|segment| segment.base_offset() >= offsets.end) {
-            let is_settled = if view.may_have_holes {
-                transactions.open.values().all(|first_offset| *first_offset >= offsets.end)
-            } else {
-                aborts.outdated = offsets.start + 1..segment.base_offset();
-                open_in(&indexes::read(segment, SNAPSHOT)?).is_some_and(|known| {
-                    // Only the snapshot can tell whether a transaction has ended among the deleted records.
-                    transactions.open.retain(|producer_id, first_offset| {
-                        *first_offset >= deleted_end || known.get(producer_id).map(|it| *first_offset = *it).is_some()
-                    });
-                    known == transactions.open
-                })
-            };
+            aborts.outdated = offsets.start + 1..segment.base_offset();
+            let is_settled = open_in(&indexes::read(segment, SNAPSHOT)?).is_some_and(|known| {
+                // Only the snapshot can tell whether a transaction has ended among the deleted records.
+                transactions.open.retain(|producer_id, first_offset| {
+                    *first_offset >= deleted_end || known.get(producer_id).map(|it| *first_offset = *it).is_some()
+                });
+                known == transactions.open
+            });
             if is_settled {
                 return Ok(aborts);
             }
@@ -94,10 +91,7 @@ impl Aborts {
             }
             aborts.later.extend(later);
         }
-        if view.may_have_holes {
-            aborts.unended =
-                transactions.open.into_iter().filter(|(_, first_offset)| *first_offset < offsets.end).collect();
-        } else if transactions.open.values().all(|first_offset| *first_offset >= deleted_end) {
+        if transactions.open.values().all(|first_offset| *first_offset >= deleted_end) {
             aborts.outdated = offsets.start + 1..Offset::MAX;
         } else {
             // The log's own state knows the markers among the deleted records.
@@ -114,15 +108,7 @@ impl Aborts {
             let Some(segment) = index.checked_sub(1).and_then(|index| segments.get(index)) else { continue };
             let old = indexes::read(segment, TRANSACTION_INDEX)?;
             let mut entries: BTreeMap<_, _> = transaction_index::entries(&old).map(|it| (it.last_offset, it)).collect();
-            for aborted in self.later.iter().filter(|aborted| index_of(aborted) == index) {
-                let entry = entries.entry(aborted.last_offset).or_insert(*aborted);
-                // The `.txnindex` of a compacted log may name batches that compaction has removed.
-                if !self.is_compacted {
-                    *entry = *aborted;
-                }
-                entry.first_offset = entry.first_offset.min(aborted.first_offset);
-                entry.last_stable_offset = entry.last_stable_offset.min(aborted.last_stable_offset);
-            }
+            entries.extend(self.later.iter().filter(|it| index_of(it) == index).map(|it| (it.last_offset, *it)));
 
             let (new, path) = (
                 entries.values().flat_map(AbortedTransaction::encode).collect::<Vec<u8>>(),

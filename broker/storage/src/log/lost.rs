@@ -1,0 +1,65 @@
+//! A log whose segments have vanished while it was closed.
+//!
+//! Retention shortens `leader-epoch-checkpoint` before it removes a segment. So an epoch that begins below the first segment shows
+//! a loss. The log keeps these epochs until it has the batches again, or gives them up.
+//!
+//! A hole in a compacted log is a loss if an index lies there without its segment. The index stays as the evidence.
+
+use std::sync::Arc;
+
+use milena_protocol::types::Offset;
+
+use super::Log;
+use crate::disk::Open;
+use crate::error::{DiskError, StorageError};
+use crate::removal::{self, Reason};
+use crate::segment::{INDEX, TIME_INDEX, TRANSACTION_INDEX};
+
+impl Log {
+    /// Forgets the epochs below `offset`, and gives up the lost batches there. An offset above the log start counts as that start.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn give_up_below(&mut self, offset: Offset) -> Result<(), StorageError> {
+        let (start, offset) = (self.log_start_offset, offset.min(self.log_start_offset));
+        self.lost_from = self.lost_from.map(|from| from.max(offset)).filter(|from| *from < start);
+        let epochs_changed = Arc::make_mut(&mut self.leader_epochs).truncate_from_start(offset);
+        self.publish();
+        self.check_online()?;
+        if epochs_changed {
+            self.write_leader_epochs_when_there_is_room()?;
+        }
+        Ok(())
+    }
+
+    /// A segment of a compacted log began at this offset, and is gone with its indexes. An empty index becomes the evidence.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn note_vanished(&mut self, base_offset: Offset) -> Result<(), StorageError> {
+        if !crate::recovery::is_hole_at(&self.segments, base_offset)? {
+            return Ok(());
+        }
+        self.reader.publish(|view| {
+            view.vanished = Some(view.vanished.iter().flat_map(|it| it.iter().copied()).chain([base_offset]).collect());
+        });
+        let path = self.place.path(base_offset, INDEX);
+        self.place.disk().open(&path, Open::Create).map_err(DiskError::new("create", &path))?;
+        Ok(self.sync_dir()?)
+    }
+
+    /// Lets the holes of vanished segments count as the work of compaction.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn give_up_vanished(&mut self) -> Result<(), StorageError> {
+        for base_offset in self.reader.view().vanished.iter().flat_map(|it| it.iter()) {
+            for path in [INDEX, TIME_INDEX, TRANSACTION_INDEX].map(|suffix| self.place.path(*base_offset, suffix)) {
+                removal::remove_file(self.place.disk(), &path, Reason::NoRecords)
+                    .map_err(DiskError::new("remove", &path))?;
+            }
+        }
+        self.reader.publish(|view| view.vanished = None);
+        Ok(self.sync_dir()?)
+    }
+}

@@ -1,0 +1,201 @@
+//! A new log that is built beside an old one in the same log dir, and then takes its place.
+//!
+//! ```text
+//! copy: synced | old: <t>-<n> -> <t>-<n>.<id>-stray | copy: <t>-<n>.<id>-future -> <t>-<n> |        each | a synced directory
+//! ```
+//!
+//! Until the second | a startup removes the copy. From then on it completes the exchange ([`crate::log_dir::finish_moves`]). The old
+//! directory never has a name that a startup deletes. The checkpoints name a log by its partition, so they must fit both logs before
+//! the exchange.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_protocol::types::{Offset, Timestamp};
+use uuid::Uuid;
+
+use super::future_log::{UNFINISHED_MOVE, remove};
+use super::move_to::rename;
+use super::{Log, Replicated};
+use crate::aside;
+use crate::compaction::Pace;
+use crate::descriptors::BoundedDisk;
+use crate::error::{AppendError, DiskError, StorageError};
+use crate::open_log::OpenLog;
+use crate::partition_dir::unique_dir_name;
+use crate::removal::{self, Reason};
+use crate::repair::DamagedLog;
+use crate::scan::headers;
+use crate::scrub::ScrubError;
+use crate::segment::Place;
+use crate::view::LogReader;
+
+/// The copy. Dropping it removes its directory, unless the exchange has begun.
+#[derive(Debug)]
+pub struct Rebuild {
+    log: Log,
+    unique: Uuid,
+    spare: Spare,
+}
+
+/// Removes a directory that has nothing of its own.
+#[derive(Debug)]
+struct Spare(Option<Arc<Place>>);
+
+impl Drop for Spare {
+    fn drop(&mut self) {
+        // The next startup removes what stays.
+        _ = self.0.take().map(|place| removal::remove(place.disk(), &place.dir(), Reason::SpareCopy));
+    }
+}
+
+impl Rebuild {
+    /// Begins an empty copy for the log that `open` describes. It starts at `start`, with the producers of a `.snapshot`.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn begin(open: OpenLog, unique: Uuid, start: Offset, producers: &[u8]) -> Result<Self, StorageError> {
+        let (open, spare) = create_dir(open, unique)?;
+        let now = open.now;
+        let (mut log, _) = Log::open(open)?;
+        if start > 0 {
+            log.restart_with_producers(start, producers, now, Reason::SpareCopy)?;
+        }
+        Ok(Self { log, unique, spare })
+    }
+
+    /// Makes a copy of the sound batches of a corrupt log, as [`crate::repair`] does. Also returns the offsets that it lacks.
+    ///
+    /// # Errors
+    /// [`ScrubError`].
+    pub fn salvage(
+        open: OpenLog,
+        unique: Uuid,
+        old: &LogReader,
+        known_end_offset: Offset,
+        pace: &mut Pace<'_>,
+    ) -> Result<(Self, Vec<std::ops::Range<Offset>>), ScrubError> {
+        let unfit = |error: StorageError| ScrubError::Unfit(error.to_string());
+        let (open, spare) = create_dir(OpenLog { log_start_offset: old.deleted_end(), ..open }, unique)?;
+        old.copy_files(&open.dir, pace)?;
+
+        let log =
+            DamagedLog { disk: Arc::clone(&open.disk), dir: open.dir.clone(), known_end_offset, is_compacted: true };
+        let repair = log.inspect().map_err(unfit)?;
+        repair.apply()?;
+        let (log, _) = Log::open(open).map_err(unfit)?;
+        Ok((Self { log, unique, spare }, repair.losses().map(|loss| loss.offsets.clone()).collect()))
+    }
+
+    /// Its directory.
+    pub fn dir(&self) -> PathBuf {
+        self.log.dir()
+    }
+
+    /// What it has so far.
+    pub fn reader(&self) -> Arc<LogReader> {
+        self.log.reader()
+    }
+
+    /// Appends whole batches of the source.
+    ///
+    /// # Errors
+    /// [`AppendError`].
+    pub fn append(&mut self, mut batches: &[u8], now: Timestamp) -> Result<(), AppendError> {
+        // One append goes into one segment, and a piece may be larger than `segment.bytes`.
+        for header in headers(batches) {
+            let batch;
+            (batch, batches) = batches.split_at(header.size_in_bytes());
+            self.log.append_replicated(&Replicated::new(batch)?, now)?;
+        }
+        Ok(())
+    }
+
+    /// Takes over the source's log start and its [`LogReader::keys_end`], and syncs the copy.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn sync(&mut self, log_start_offset: Offset, keys_end: Offset, now: Timestamp) -> Result<(), StorageError> {
+        let log = &mut self.log;
+        log.increment_log_start_offset(log_start_offset.min(log.log_end_offset), Reason::SpareCopy)?;
+        log.reader.publish(|view| view.keys_end = view.keys_end.max(keys_end.min(view.log_end_offset)));
+        log.flush(now)?;
+        Ok(log.sync_dir()?)
+    }
+
+    /// Takes the place of a log that is not open. Returns the path of that log, and `reason` is noted there.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn replace_closed(mut self, reason: &str) -> Result<PathBuf, DiskError> {
+        let dir = self.log.place.dir().with_file_name(self.log.topic_partition.to_string());
+        self.exchange(&Place::new(self.log.place.bounded.clone(), &dir), reason)
+    }
+
+    fn exchange(&mut self, old: &Place, reason: &str) -> Result<PathBuf, DiskError> {
+        let (home, copy) = (old.dir(), &self.log.place);
+        let stray = home.with_file_name(unique_dir_name(&self.log.topic_partition, self.unique, "stray"));
+        aside::note_reason(old.disk(), &home, reason)?;
+
+        // From here on, a startup may make the copy the log.
+        let spare = self.spare.0.take();
+        if let Err(error) = rename(old, &stray) {
+            self.spare.0 = spare.filter(|_| error.is_full() && old.dir() == home);
+            return Err(error);
+        }
+        rename(copy, &home)?;
+        // The note matters only while another directory has this log.
+        _ = remove(copy, &home.join(UNFINISHED_MOVE));
+        Ok(stray)
+    }
+}
+
+impl Log {
+    /// Lowers the recovery point and the cleaner's offset, so that they fit the copy too. Write the checkpoints next, with a log start
+    /// that fits both, and then call [`Log::replace_by`] under the same lock.
+    pub fn prepare_rebuild(&mut self, copy: &Rebuild) {
+        self.recovery_point = self.recovery_point.min(copy.log.log_end_offset);
+        self.first_dirty_offset = Some(0);
+        self.truncations += 1;
+        self.publish();
+    }
+
+    /// Lets a [synced](Rebuild::sync) copy take the place of this log. Returns the path of the old directory, and `reason` is noted
+    /// there. Readers keep their [`LogReader`], and see a truncation.
+    ///
+    /// # Errors
+    /// Those of the disk. After the first rename, an error takes the log offline, and a startup completes the exchange.
+    pub fn replace_by(&mut self, mut copy: Rebuild, reason: &str) -> Result<PathBuf, StorageError> {
+        self.check_online()?;
+        self.reader.note_cut();
+        let exchanged = copy.exchange(&self.place, reason);
+        if exchanged.is_ok() {
+            let (mut new, reader) = (copy.log, Arc::clone(&self.reader));
+            let view = new.reader.view();
+            reader.publish(|old| *old = view);
+            new.set_config(Arc::clone(&self.config));
+            (new.reader, new.truncations) = (reader, self.truncations + 1);
+            new.unsynced.add_name();
+            std::mem::replace(self, new).segments.iter().for_each(|segment| segment.close_file());
+            self.publish();
+        } else {
+            self.is_offline |= copy.spare.0.is_none();
+        }
+        self.reader.note_cut();
+        Ok(exchanged?)
+    }
+}
+
+/// Creates the directory of the copy, and returns how to open it. Its note has the name of the log, which a long name would cut.
+fn create_dir(open: OpenLog, unique: Uuid) -> Result<(OpenLog, Spare), DiskError> {
+    let (disk, name) = (&open.disk, &open.topic_partition);
+    let dir = open.dir.with_file_name(unique_dir_name(name, unique, "future"));
+    let bounded = BoundedDisk { disk: Arc::clone(disk), descriptors: Arc::clone(&open.descriptors) };
+    let spare = Spare(Some(Arc::new(Place::new(bounded, &dir))));
+
+    disk.create_dir_all(&dir)
+        .and_then(|()| disk.replace(&dir.join(UNFINISHED_MOVE), name.to_string().as_bytes()))
+        .and_then(|()| disk.sync_dir(dir.parent().unwrap_or(Path::new("."))))
+        .map_err(DiskError::new("create", &dir))?;
+    Ok((OpenLog { dir, recovery_point: 0, first_dirty_offset: Some(0), ..open }, spare))
+}
