@@ -160,6 +160,7 @@ pub(super) mod tests {
             elr: Vec::new(),
             last_known_elr: Vec::new(),
             partial_election_epoch: -1,
+            integrity: milena_metadata::integrity::PartitionIntegrity::default(),
             leader: isr.first().copied().unwrap_or(-1),
             leader_recovery_state: 0,
             leader_epoch: 0,

@@ -308,7 +308,7 @@ fn a_follower_reports_the_log_start_that_it_takes_from_its_leader() {
         let (_, fetch) = fixture.partition.next_fetch().unwrap();
         let answer =
             LeadersAnswer::Records { records, high_watermark: 1, log_start_offset, gap_end: 0, cleaned_everywhere: 0 };
-        run(fixture.partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(()), || false)).unwrap();
+        run(fixture.partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(()))).unwrap();
     };
     answer_with(&batch("old"), 0);
     assert_eq!(plan(&fixture, &mut slots, 1), (true, Some(0)));

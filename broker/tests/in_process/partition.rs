@@ -90,6 +90,7 @@ pub(crate) fn elect(partition: &Arc<Partition>, leader: i32, leader_epoch: i32, 
         elr: vec![],
         last_known_elr: vec![],
         partial_election_epoch: -1,
+        integrity: milena_metadata::integrity::PartitionIntegrity::default(),
         leader,
         leader_recovery_state: LEADER_RECOVERED,
         leader_epoch,
@@ -357,7 +358,7 @@ fn a_follower_fetches_again_after_a_wrong_checksum() {
             gap_end: 0,
             cleaned_everywhere: 0,
         };
-        run(partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(()), || false))
+        run(partition.on_fetch_answer(fetch.position(), answer, NOW, || Ok(())))
     };
     let mut torn = batch("value");
     *torn.last_mut().unwrap() ^= 1;

@@ -1,7 +1,7 @@
 //! What brokers report about the comparison of replicas: the request VerifyPartition, and a part of DescribeActivity.
 //!
 //! Only Milena serves VerifyPartition, and ApiVersions does not list it. It needs ALTER on the cluster, and goes to the partition's
-//! leader. Its body is a [`Request`] as JSON. The answer has an error code of two bytes, and then JSON or a message. The JSON is a
+//! leader, or to the preferred broker if there is no leader. Its body is a [`Request`] as JSON. The answer has an error code of two bytes, and then JSON or a message. The JSON is a
 //! [`Verification`], or `null` while the work goes on; the client then sends the same request again.
 
 use std::ops::Range;
@@ -51,6 +51,8 @@ pub struct Verification {
     pub findings: Vec<String>,
     /// A sentence for each repair.
     pub repairs: Vec<String>,
+    /// The leader has changed meanwhile, as it does for some repairs. The client asks the next one.
+    pub has_new_leader: bool,
 }
 
 /// What a broker knows about the soundness of its replicas.
@@ -61,8 +63,10 @@ pub struct Scrubbing {
     pub partitions: Vec<ScrubbedPartition>,
     /// Its replicas with damage that is not healed.
     pub damaged: Vec<Trouble>,
-    /// The logs that it has kept after a reassignment.
+    /// The logs that it has kept after a reassignment or a rebuild.
     pub kept: Vec<Trouble>,
+    /// The old logs that hold disk space until a replica confirms their records.
+    pub unverified: Vec<Trouble>,
     /// Its last 100 repairs, the oldest first.
     pub repairs: Vec<Repair>,
 }

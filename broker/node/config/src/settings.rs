@@ -63,6 +63,7 @@ settings! {
     // scrubbing
     log_scrub_interval_ms: i64 = values.long("log.scrub.interval.ms"),
     log_scrub_max_bytes_per_second: i64 = values.long("log.scrub.max.bytes.per.second"),
+    log_repair_max_bytes_per_second: i64 = values.long("log.repair.max.bytes.per.second"),
 
     // tiered storage
     remote_fetch_max_wait_ms: i64 = values.long("remote.fetch.max.wait.ms"),

@@ -9,7 +9,6 @@ use milena_config::{BrokerSettings, LiveConfig, QuorumConfig, RemoteConfig};
 use milena_controller::{Controller, SubmitError};
 use milena_metadata::decide::{Call, Operation};
 use milena_metadata::image::MetadataImage;
-use milena_metadata::topic_config;
 use milena_protocol::Timestamp;
 use milena_storage::env::Clock;
 use tokio::time::Instant;
@@ -64,12 +63,6 @@ impl ReplicaNode {
     /// The wall clock.
     pub fn now(&self) -> Timestamp {
         self.clock.now()
-    }
-
-    /// A topic's `unclean.leader.election.enable`. The controller decides by its own file, which this broker cannot see.
-    pub(crate) fn allows_unclean_elections(&self, topic: &str) -> bool {
-        let own = topic_config::own_value(self.image().configs.topic(topic), "unclean.leader.election.enable");
-        own.and_then(|value| value.as_bool()).unwrap_or_else(|| self.settings().unclean_leader_election_enable)
     }
 
     /// The part of a session that this broker counts on. The controller's sessions may be shorter than those configured here.

@@ -1,23 +1,24 @@
-//! Replicas prove that they are equal, and heal each other. `docs/decisions/0016-scrubbing.md` has the rules.
+//! Replicas prove that they are equal, and repair each other. `docs/decisions/0016-scrubbing.md` has the rules.
 //!
 //! ```text
 //! schedule   when a leader has a partition verified, and the note that outlives a restart
-//! verify     a leader's pass over a partition: compare, let replicas heal, check the tier
-//! proof      an old replica compares its log with a new one before it is deleted
+//! verify     a leader's pass over a partition: compare, have replicas repaired, check the tier
+//! old_logs   an old replica compares its log with a new one before it is deleted
 //! compare    one range on several replicas, until they are equal or surely different
 //! serve      what a replica does for those who ask        api, jobs, reading
-//! heal       a replica mends its own damage
+//! repair     a replica copies a range, is rebuilt, or gives records up
 //! ```
 //!
-//! Reads happen on threads of low priority, without the append lock. Below `milena.version` 5 nothing here sends a request.
+//! Reads happen on threads of low priority, without the append lock. Below `milena.version` 5 only the rebuild of a
+//! diverged log sends requests.
 
 mod api;
 mod compare;
-mod heal;
 mod jobs;
 mod objects;
-mod proof;
+mod old_logs;
 mod reading;
+mod repair;
 mod schedule;
 mod scrubber;
 mod serve;
@@ -34,7 +35,7 @@ pub use scrubber::Scrubber;
 pub async fn run(scrubber: Arc<Scrubber>, mut stop: watch::Receiver<bool>) {
     scrubber.read_note();
     let work = async {
-        tokio::join!(biased; scrubber.keep_schedule(), scrubber.keep_note(), scrubber.keep_healing(), scrubber.keep_proving());
+        tokio::join!(biased; scrubber.keep_schedule(), scrubber.keep_note(), scrubber.keep_integrity(), scrubber.keep_repairing(), scrubber.keep_checking());
     };
     tokio::select! {
         biased;
@@ -42,9 +43,9 @@ pub async fn run(scrubber: Arc<Scrubber>, mut stop: watch::Receiver<bool>) {
         () = Box::pin(work) => {}
     }
 
-    // The logs are closed when this ends, so a mending must have removed its files.
+    // The logs are closed when this ends, so each repair must have removed its files.
     scrubber.stopping.send_replace(true);
-    drop(scrubber.healing.lock().await);
+    drop(scrubber.repairs.running.write().await);
     scrubber.jobs.abort_all();
     scrubber.verifications.abort_all();
     scrubber.write_note().await;

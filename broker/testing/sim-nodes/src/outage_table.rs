@@ -154,7 +154,9 @@ fn check_waiting(cluster: &Cluster, row: Row, has_power_cuts: bool) {
     for (topic, index) in TOPICS.into_iter().flat_map(|(topic, _)| (0..PARTITIONS).map(move |index| (topic, index))) {
         let partition = image.topics.partition(topic, index).expect("it was created");
         let end = |id| cluster.replica(id, topic, index).map(|it| it.reader().log_end_offset());
-        let is_sound = |id: &i32| cluster.replica(*id, topic, index).is_some_and(|it| !it.was_corrupt());
+        let is_sound = |id: &i32| {
+            cluster.replica(*id, topic, index).is_some_and(|it| !it.with_log_blocking(|log| log.was_corrupt()))
+        };
         let witnesses = if has_power_cuts { [1, 2].into_iter().filter(is_sound).count() } else { 2 };
         let is_right = match row {
             Row::TwoReturn => partition.has_leader() == (topic == SYNCED && witnesses > 0),

@@ -47,6 +47,9 @@ pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
         for Trouble { topic, partition, reason } in &scrubbing.kept {
             seen.add(&kinds::OLD_LOG_KEPT, format!("on broker {id}, {reason}"), verify(topic, *partition, ""));
         }
+        for Trouble { topic, partition, reason } in &scrubbing.unverified {
+            seen.add(&kinds::OLD_LOG_UNVERIFIED, format!("on broker {id}, {reason}"), verify(topic, *partition, ""));
+        }
 
         let recent =
             scrubbing.repairs.iter().rev().filter(|repair| now_ms.saturating_sub(repair.time_ms) < REPAIRS_WINDOW_MS);

@@ -1,4 +1,4 @@
-//! The findings of scrubs, and of the proof after a reassignment. They stand before those about mirrors in the list.
+//! The findings of scrubs, and of the check after a reassignment. They stand before those about mirrors in the list.
 
 use super::{Error, Kind, Note, Warning};
 
@@ -10,10 +10,11 @@ kinds! {
             take its records, and set their own aside.",
     }
     PARTITION_DAMAGED "partition-damaged" Error {
-        title: "A replica or a tier has damage that is not healed",
-        consequence: "Its records have fewer good copies, or none. A replica goes offline when a read meets the damage.",
-        cure: "Start the other replicas, and it heals by itself. Without a good copy, stop the broker and run milena \
-            storage repair. Restore lost objects of a tier in the store.",
+        title: "A replica or a tier is corrupt or incomplete, and is not repaired yet",
+        consequence: "Its records have fewer good copies, or none. A replica goes offline when a read meets the corruption.",
+        cure: "Correct the cause in the evidence: start the other replicas, or free disk space. The repair then runs by \
+            itself. Without a good copy, run milena verify with --prefer for a compacted topic or lost oldest segments; \
+            otherwise stop the broker and run milena repair. Restore lost objects of a tier in the store.",
     }
     DISK_NEEDS_REPAIRS "disk-needs-repairs" Warning {
         title: "A disk keeps damaging records",
@@ -21,9 +22,14 @@ kinds! {
         cure: "Check the disk, its controller and the memory, and replace what is faulty.",
     }
     OLD_LOG_KEPT "old-log-kept" Warning {
-        title: "A broker has kept a log after its reassignment",
-        consequence: "No new replica has shown its records, so it may have their last copy.",
+        title: "A broker has quarantined a log after a reassignment or a rebuild",
+        consequence: "It may have the last copy of some records, and it holds disk space.",
         cure: "Verify the partition, and compare the log with milena storage aside on that broker. Then export or remove it.",
+    }
+    OLD_LOG_UNVERIFIED "old-log-unverified" Note {
+        title: "A broker cannot delete a log after its reassignment yet",
+        consequence: "The log holds disk space until an in-sync replica confirms its records. The broker keeps trying.",
+        cure: "Correct the cause in the evidence. A change of the partition's leader or ISR begins the next attempt at once.",
     }
     REPAIRED "repaired" Note {
         title: "Damage was repaired in the last 30 days",

@@ -1,7 +1,8 @@
-//! `milena verify`: the leaders check, compare and heal the replicas of their partitions now. Kafka has no such tool.
+//! `milena verify`: the leaders check, compare and repair the replicas of their partitions now. Kafka has no such tool.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
+use futures_util::future::try_join_all;
 use milena_client::{
     Client, Error,
     verification::{Request, Verdict, Verification},
@@ -20,8 +21,8 @@ const OPTIONS: [Opt; 5] = [
     value(
         &["prefer"],
         "broker id",
-        "Where replicas differ, the others take the records of this broker and set their own aside. It needs --topic and \
-         --partition.",
+        "Where replicas differ, the others take the records of this broker and quarantine their own. If no replica is complete, \
+         this broker gives up the records that it has lost. It needs --topic and --partition.",
     ),
 ];
 
@@ -30,7 +31,7 @@ const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let purpose = "Reads every replica from its disk, compares the replicas, checks the objects of the tier, and heals damage. \
+    let purpose = "Reads every replica from its disk, compares the replicas, checks the objects of the tier, and repairs corruption. \
                    Exits with 0 only if everything was seen and is equal. Needs Alter on the cluster.";
     let options = Options::parse(purpose, &OPTIONS, arguments)?;
     let number = |name: &str| -> Result<Option<i32>, End> {
@@ -45,33 +46,44 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
 
     let mut client = shell.client(&options)?;
     let names = Some(&names[..]).filter(|names| !names.is_empty());
-    let mut requests = Vec::new();
+    let mut requests = BTreeMap::<Option<i32>, Vec<Request>>::new();
     for (topic, found) in client.operation("describeTopics", async |client| client.topics(names, false).await).await? {
         let found =
             found.map_err(|error| End::failed(format!("Topic {topic} cannot be verified. {}", error.message)))?;
         for (partition, leader) in (0..).zip(found.leaders).filter(|(index, _)| only.is_none_or(|only| only == *index))
         {
-            requests.push((
-                Request { id: rand::random(), topic: topic.clone(), partition, prefer },
-                leader.map(|it| it.node),
-            ));
+            let request = Request { id: rand::random(), topic: topic.clone(), partition, prefer };
+            requests.entry(leader.map(|it| it.node)).or_default().push(request);
         }
     }
     if let Some(index) = only.filter(|_| requests.is_empty()) {
         return Err(End::failed(format!("The topic has no partition {index}.")));
     }
 
-    let (mut verdicts, total) = (BTreeMap::<Verdict, usize>::new(), requests.len());
-    for (done, (request, leader)) in requests.iter().enumerate() {
-        let progress = |shell: &mut Shell| shell.progress(done as u64, total as u64, "partitions");
-        let verification = verify(&mut client, request, *leader, || progress(shell)).await?;
-        for line in lines(request, &verification) {
-            shell.say(line);
+    // Each leader works on one partition at a time, and all leaders work at once.
+    let clients = requests.keys().map(|_| shell.client(&options)).collect::<Result<Vec<_>, _>>()?;
+    let total = requests.values().map(Vec::len).sum::<usize>();
+    let state = RefCell::new((shell, BTreeMap::<Verdict, usize>::new()));
+    let progress = || {
+        let (shell, verdicts) = &mut *state.borrow_mut();
+        shell.progress(verdicts.values().sum::<usize>() as u64, total as u64, "partitions");
+    };
+    let verify_all = async |mut client: Client, leader: Option<i32>, requests: &[Request]| {
+        for request in requests {
+            let verification = verify(&mut client, request, leader, progress).await?;
+            let (shell, verdicts) = &mut *state.borrow_mut();
+            for line in lines(request, &verification) {
+                shell.say(line);
+            }
             shell.flush();
+            *verdicts.entry(verification.verdict).or_default() += 1;
         }
-        *verdicts.entry(verification.verdict).or_default() += 1;
-    }
+        Ok::<(), Error>(())
+    };
+    try_join_all(clients.into_iter().zip(&requests).map(|(client, (leader, all))| verify_all(client, *leader, all)))
+        .await?;
 
+    let (_, verdicts) = state.into_inner();
     let [equal, different, damaged, unseen] = [Verdict::Equal, Verdict::Different, Verdict::Damaged, Verdict::NotSeen]
         .map(|it| verdicts.get(&it).copied().unwrap_or(0));
     let summary = format!("Partitions: {equal} equal, {different} different, {damaged} damaged, {unseen} not seen.");
@@ -85,20 +97,28 @@ async fn verify(
     mut leader: Option<i32>,
     mut progress: impl FnMut(),
 ) -> Result<Verification, Error> {
-    let mut attempts = 1..ATTEMPTS;
+    let (mut attempts, mut repairs) = (1..ATTEMPTS, Vec::new());
     loop {
         progress();
-        let reason = match leader {
-            None => "It has no leader".to_owned(),
-            Some(leader) => match client.verify(leader, request).await {
-                Ok(Some(verification)) => return Ok(verification),
+        // Without a leader, the preferred broker may give up what it lacks, and then lead.
+        let findings = match leader.or(request.prefer) {
+            None => vec!["It has no leader".to_owned()],
+            Some(broker) => match client.verify(broker, request).await {
+                Ok(Some(mut verification)) => {
+                    repairs.append(&mut verification.repairs);
+                    let awaits_leader = leader.is_none() && !repairs.is_empty();
+                    if !verification.has_new_leader && !awaits_leader {
+                        return Ok(Verification { repairs, ..verification });
+                    }
+                    verification.findings
+                }
                 Ok(None) => continue,
-                Err(error) if error.is_retriable => error.message,
+                Err(error) if error.is_retriable => vec![error.message],
                 Err(error) => return Err(error),
             },
         };
         if attempts.next().is_none() {
-            return Ok(Verification { verdict: Verdict::NotSeen, findings: vec![reason], repairs: Vec::new() });
+            return Ok(Verification { verdict: Verdict::NotSeen, findings, repairs, has_new_leader: false });
         }
 
         tokio::time::sleep(PAUSE).await;

@@ -14,6 +14,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use milena_config::BrokerSettings;
+use milena_integrity::Integrity;
 use milena_storage::compaction::{Cleanable, Cleaner, CleaningError, CleaningStats, Dirtiness, KeyMapLimits};
 use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::{ReadError, Replacement, StorageError};
@@ -200,7 +201,13 @@ impl Shared {
 
     fn take(&self, partition: &Arc<Partition>) -> Option<Taken<'_>> {
         let turn = self.node.replicas.host().rewriting.take(key(partition))?;
-        Some(Taken { _turn: turn, partition: Arc::clone(partition) })
+        self.may_clean(partition).then(|| Taken { _turn: turn, partition: Arc::clone(partition) })
+    }
+
+    /// A log stays as it is while it is corrupt, and while it is copied or compared.
+    fn may_clean(&self, partition: &Partition) -> bool {
+        let host = self.node.replicas.host();
+        host.integrity.of(key(partition), Integrity::may_compact) && !host.holds.has(key(partition), host.monotonic())
     }
 
     fn is_stopping(&self) -> bool {
@@ -307,7 +314,7 @@ impl Shared {
                     self.wake.wait_for(&mut sleeping, wait);
                 }
             }
-            !self.is_stopping() && !partition.is_retired() && !partition.is_offline()
+            !self.is_stopping() && !partition.is_retired() && !partition.is_offline() && self.may_clean(partition)
         };
         let ended = |error: CleaningError| match error {
             CleaningError::Stopped => Ok(Outcome::Aborted),

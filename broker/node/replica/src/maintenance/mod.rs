@@ -194,9 +194,12 @@ impl Due {
             directories.get(log_dir).note_moved();
         }
         if self.log_starts {
-            directories.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
-                Some(partition.reader().deleted_end()).filter(|offset| *offset > 0)
-            });
+            directories.write_checkpoint(
+                log_dir,
+                OffsetCheckpoint::LogStartOffset,
+                partitions,
+                Partition::start_to_checkpoint,
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reports to the controller about this broker's log dirs: which partitions they hold, which have failed (KIP-858), which take
-//! no new partitions (KIP-1066); about logs that failed alone; about leaders that have recovered from an unclean election or need a later epoch; and about
-//! the logs of partitions without a leader.
+//! no new partitions (KIP-1066); about logs that failed alone; about leaders that have recovered from an unclean election or need a later epoch; about
+//! incomplete replicas; and about the logs of partitions without a leader.
 //!
 //! A failed log dir takes the partitions in it offline at once; the heartbeat that names it lets the controller give their
 //! leadership to others, or to nobody, which is what clients see in the metadata. Source: `AssignmentsManager`,
@@ -17,6 +17,7 @@ use kafka_protocol::messages::alter_partition_request::{self, BrokerState};
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerId};
 use milena_metadata::decide::LOG_EPOCH;
+use milena_metadata::integrity::IntegrityReport;
 use milena_metadata::record::LEADER_RECOVERED;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -45,7 +46,10 @@ pub async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
 /// the controller could elect a replica that has lost its records.
 pub async fn told_at_start(node: &ReplicaNode) -> bool {
     let deadline = Instant::now() + node.quorum.registration_timeout;
-    while !(told_where_all_lie(node, &Scope::ALL).await && LogReporter::default().told(node, &Scope::ALL).await) {
+    while !(told_of_integrity(node, &Scope::ALL).await
+        && told_where_all_lie(node, &Scope::ALL).await
+        && LogReporter::default().told(node, &Scope::ALL).await)
+    {
         if Instant::now() >= deadline || node.controller.failure().is_some() {
             return false;
         }
@@ -69,6 +73,7 @@ async fn keep_reporting(node: &ReplicaNode) {
         if told {
             reported = failed;
         }
+        told &= told_of_integrity(node, &scope).await;
         told &= told_of_new_leaders(node, &scope).await;
         told &= logs.told(node, &scope).await;
 
@@ -88,6 +93,17 @@ async fn told_of_failures(node: &ReplicaNode, failed: Vec<Uuid>) -> bool {
         .with_current_metadata_offset(node.image().offset)
         .with_offline_log_dirs(failed);
     node.submit((1, request), TIMEOUT).await.is_ok()
+}
+
+/// Whether the controller knows by now which replicas of this broker are incomplete.
+async fn told_of_integrity(node: &ReplicaNode, scope: &Scope) -> bool {
+    for part in node.replicas.integrity_reports(scope).chunks(PARTITIONS_MAX) {
+        let request = IntegrityReport::request(node.id, node.broker_epoch, part);
+        if node.submit((0, request), TIMEOUT).await.is_err() {
+            return false;
+        }
+    }
+    true
 }
 
 /// Whether the controller knows by now where every replica of this broker lies.

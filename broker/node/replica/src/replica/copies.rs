@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use milena_integrity::Stale;
 use milena_metadata::image::{MetadataImage, PartitionRegistration};
-use milena_metadata::log_report::Loss;
 use milena_protocol::kafka_uuid;
 use milena_storage::log_dir::PartitionDir;
 use milena_storage::{Reason, ScheduledDeletion};
@@ -76,8 +76,9 @@ impl Replicas {
     /// Reports a loss for the logs of a disk that was away while the broker ran: the metadata assigns them to the log dir that
     /// stood in for it. They lack what the broker acknowledged meanwhile, so no election may measure other logs by them.
     ///
-    /// The assignment is corrected at once. So a note in the log dir keeps the doubt until the replicas are in sync.
-    pub(super) fn doubt_returned_logs(&self, image: &MetadataImage, found: &Found) {
+    /// The assignment is corrected at once. So the logs stay stale until their replicas are in sync. An earlier run has found the
+    /// log dirs in `known`.
+    pub(super) fn doubt_returned_logs(&self, image: &MetadataImage, found: &Found, known: &BTreeSet<usize>) {
         let shared =
             || found.logs.iter().filter(|(key, _)| registration(image, **key).is_some_and(|it| it.replicas.len() > 1));
         let is_of_another_disk = |key: Key| {
@@ -94,22 +95,8 @@ impl Replicas {
             );
         }
 
-        let is_doubted = |log_dir: &usize| returned.contains(log_dir) || self.directories.is_doubted(*log_dir);
-        let doubted: Vec<usize> = (0..self.directories.len()).filter(is_doubted).collect();
-        for &log_dir in &doubted {
-            self.directories.set_doubted(log_dir, true);
-        }
-        for ((topic_id, index), _) in shared().filter(|(_, log_dir)| doubted.contains(log_dir)) {
-            // Not `Loss::LogDir`: a partition that is empty on all replicas would wait for a disk.
-            self.losses.add(*topic_id, *index, Some(Loss::Log));
-        }
-        self.losses.await_none(doubted);
-    }
-
-    /// Removes the notes of [`Replicas::doubt_returned_logs`] once all replicas are in sync.
-    pub(super) fn end_doubts(&self) {
-        for log_dir in self.losses.take_cleared() {
-            self.directories.set_doubted(log_dir, false);
+        for (key, _) in shared().filter(|(_, log_dir)| returned.contains(log_dir) || known.contains(log_dir)) {
+            self.host.set_stale(*key, Some(Stale::ReturnedDisk));
         }
     }
 

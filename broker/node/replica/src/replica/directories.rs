@@ -44,11 +44,9 @@ pub struct Directory {
     has_unlisted_holes: AtomicBool,
     /// The number and the bytes of what lies aside, as last counted.
     aside: Mutex<(usize, u64)>,
-    /// The old logs that were kept after a reassignment, each with the reason.
+    /// The old logs that were kept after a reassignment or a rebuild, each with the reason.
     kept: Mutex<Vec<Trouble>>,
     has_new_aside: AtomicBool,
-    /// Its disk has returned, and not all its replicas have been in sync since.
-    is_doubted: AtomicBool,
     /// Takes no new partitions (KIP-1066).
     cordoned: AtomicBool,
     /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
@@ -58,11 +56,6 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Whether this log dir was mounted late, so that its logs may differ from those of the other replicas.
-    pub fn is_doubted(&self) -> bool {
-        self.is_doubted.load(Ordering::Relaxed)
-    }
-
     /// The next checkpoint of the high watermarks is worth writing.
     pub fn note_moved(&self) {
         // Most calls only read, so processors do not compete for the flag.
@@ -133,8 +126,6 @@ pub struct Directories {
     arriving: Mutex<BTreeMap<TopicPartition, usize>>,
 }
 
-/// In a log dir that has returned, until all replicas of the broker are in sync.
-const DOUBTED: &str = "milena-logs.doubted";
 /// Wishes that are remembered: anybody may name partitions that will never be.
 const WISHES_MAX: usize = 10_000;
 
@@ -168,7 +159,6 @@ impl Directories {
                     has_unlisted_holes: AtomicBool::new(false),
                     aside: Mutex::default(),
                     kept: Mutex::default(),
-                    is_doubted: AtomicBool::new(false),
                     has_new_aside: AtomicBool::new(true),
                     cordoned: AtomicBool::new(false),
                     unopened: Mutex::default(),
@@ -370,23 +360,6 @@ impl Directories {
     /// Gives the copy of a move its partition's name. Returns whether it has it.
     pub fn promote(&self, log_dir: usize, copy: &PartitionDir) -> bool {
         self.with(log_dir, |dir| dir.promote(copy).inspect_err(|error| self.fail(log_dir, error)).is_ok()) == Some(true)
-    }
-
-    /// Whether a log dir has the note that its logs may be outdated.
-    pub fn is_doubted(&self, log_dir: usize) -> bool {
-        self.with(log_dir, |dir| dir.disk().exists(&dir.path().join(DOUBTED)).unwrap_or(true)) == Some(true)
-    }
-
-    /// Writes or removes that note. Without it, only this run of the broker knows.
-    pub fn set_doubted(&self, log_dir: usize, is_doubted: bool) {
-        self.all[log_dir].is_doubted.store(is_doubted, Ordering::Relaxed);
-        self.with(log_dir, |dir| {
-            let (disk, note) = (&**dir.disk(), dir.path().join(DOUBTED));
-            let changed = if is_doubted { disk.replace(&note, b"") } else { disk.remove_file(&note) };
-            if let Err(error) = changed {
-                tracing::warn!(target: "kafka.log.LogManager", "cannot change {}: {error}", note.display());
-            }
-        });
     }
 
     /// The text of a small file in a log dir; `None` if it has none.

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_integrity::Stale;
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use milena_metadata::log_report::Loss;
 use milena_metadata::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use milena_protocol::TopicPartition;
 use milena_storage::log_dir::{PartitionDir, PartitionDirKind};
@@ -72,7 +74,10 @@ impl Replicas {
                         current.entry((topic_id, index)).or_default().push((log_dir, directory));
                     }
                     (PartitionDirKind::Current, _, None) => nameless.push((log_dir, directory)),
-                    (PartitionDirKind::Stray, _, Some(topic_id)) => {
+                    // A log that a rebuild or a reassignment has quarantined must not come back.
+                    (PartitionDirKind::Stray, _, Some(topic_id))
+                        if !self.directories.was_replaced(log_dir, &directory) =>
+                    {
                         found.strays.insert((topic_id, index), directory);
                     }
                     (PartitionDirKind::Deleted, _, Some(topic_id))
@@ -99,9 +104,11 @@ impl Replicas {
                 }
             }
         }
+
         for (key, copies) in current {
             self.choose_log(image, key, copies, &mut found);
         }
+
         // Without a readable partition.metadata the name and the log dir decide, where the metadata agrees and nothing else is there.
         for (log_dir, directory) in nameless {
             let TopicPartition { topic, partition } = &directory.topic_partition;
@@ -122,10 +129,12 @@ impl Replicas {
                 _ => report_strange(&directory),
             }
         }
+
         for (key, log_dir, copy) in futures {
             self.settle_move(image, key, (log_dir, copy), &mut found);
         }
-        self.doubt_returned_logs(image, &found);
+
+        // A log that has left for another log dir stays while an election counts on it, and the other one is not found.
         for (key, log_dir, directory) in left_over {
             let registration = image.topics.partition_by_id(key.0, key.1);
             let is_needed = registration.is_some_and(|registration| registration.counts_on(self.host.id));
@@ -238,8 +247,11 @@ impl Replicas {
         }
 
         match verdict {
-            Verdict::Copied(loss) | Verdict::Waits(loss) => self.losses.add(topic.id, index, Some(loss)),
-            Verdict::Renamed => self.losses.add(topic.id, index, None),
+            Verdict::Copied(loss) | Verdict::Waits(loss) => {
+                let stale = if loss == Loss::LogDir { Stale::LostLogDir } else { Stale::LostLog };
+                self.host.set_stale((topic.id, index), Some(stale));
+            }
+            Verdict::Renamed => self.host.set_stale((topic.id, index), Some(Stale::Renamed)),
             Verdict::New | Verdict::Lost | Verdict::Offline => {}
         }
         match (verdict, assigned) {

@@ -13,12 +13,12 @@ use milena_protocol::Timestamp;
 use milena_storage::env::Clock;
 use tokio::sync::{Notify, watch};
 
-use super::damage::Damage;
 use super::directories::Directory;
 use super::followed::Following;
 use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
-use super::rewriting::Rewriting;
+use super::integrity::IntegrityTable;
+use super::rewriting::{Holds, Rewriting};
 use super::unreported::Unreported;
 use crate::metrics::traffic::Traffic;
 use crate::store_access::Remote;
@@ -55,10 +55,12 @@ pub struct Host {
     pub hanging_changed: Notify,
     /// A partition has acted on the metadata later than the others.
     pub caught_up: watch::Sender<()>,
-    /// The damage that its replicas have, and what was repaired.
-    pub(crate) damage: Damage,
+    /// What is known against its replicas, and what was repaired.
+    pub(crate) integrity: IntegrityTable,
     /// The logs whose segments are being written again.
     pub(crate) rewriting: Rewriting,
+    /// The logs that the cleaner must leave alone.
+    pub(crate) holds: Holds,
     /// Records and bytes by topic.
     pub traffic: Traffic,
     /// The store of tiered storage, if there is one.
@@ -97,8 +99,9 @@ impl Host {
             unreported: Unreported::default(),
             hanging_changed: Notify::new(),
             caught_up: watch::Sender::new(()),
-            damage: Damage::default(),
+            integrity: IntegrityTable::default(),
             rewriting: Rewriting::default(),
+            holds: Holds::default(),
             traffic: Traffic::default(),
             remote: OnceLock::new(),
             newest_image: ArcSwap::new(Arc::clone(&image)),
@@ -123,6 +126,11 @@ impl Host {
     /// Changes with [`Host::image`].
     pub fn metadata_offset(&self) -> i64 {
         self.image.load().offset
+    }
+
+    /// The steady clock.
+    pub(crate) fn monotonic(&self) -> std::time::Duration {
+        self.clock.monotonic()
     }
 
     /// The wall clock.

@@ -1,56 +1,18 @@
-//! Replicas that the start found without their records, and the reports of logs that the controller needs for an election.
+//! What the controller must hear of this broker's replicas: their logs for an election, and whether they are complete.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_integrity::{Integrity, Stale};
+use milena_metadata::integrity::IntegrityReport;
 use milena_metadata::log_report::{LogReport, LogTail, Loss, Trust};
 use milena_metadata::{PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY};
 use milena_partition_core::log_tail;
 use milena_protocol::TopicPartition;
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::missing::Others;
 use super::unreported::Scope;
 use super::{Partition, Replicas};
-
-/// The replicas whose logs were missing or too short or are in doubt, until they are in sync again. By topic id and index.
-///
-/// A replica has `None` if its records may still lie under another name: it reports nothing.
-#[derive(Debug, Default)]
-pub(super) struct Losses {
-    replicas: Mutex<BTreeMap<(Uuid, i32), Option<Loss>>>,
-    /// The log dirs that have a note of them.
-    noted_in: Mutex<Vec<usize>>,
-}
-
-impl Losses {
-    pub(super) fn add(&self, topic_id: Uuid, index: i32, loss: Option<Loss>) {
-        self.replicas.lock().insert((topic_id, index), loss);
-    }
-
-    fn remove(&self, topic_id: Uuid, index: i32) {
-        self.replicas.lock().remove(&(topic_id, index));
-    }
-
-    pub(super) fn contains(&self, topic_id: Uuid, index: i32) -> bool {
-        self.replicas.lock().contains_key(&(topic_id, index))
-    }
-
-    /// These log dirs have a note until no loss is left.
-    pub(super) fn await_none(&self, log_dirs: Vec<usize>) {
-        *self.noted_in.lock() = log_dirs;
-    }
-
-    /// The log dirs whose note can go now.
-    pub(super) fn take_cleared(&self) -> Vec<usize> {
-        if self.replicas.lock().is_empty() { std::mem::take(&mut *self.noted_in.lock()) } else { Vec::new() }
-    }
-
-    fn get(&self, topic_id: Uuid, index: i32) -> Option<Loss> {
-        self.replicas.lock().get(&(topic_id, index)).copied().flatten()
-    }
-}
 
 impl Replicas {
     /// Reports a loss for every shared log, after the metadata was replaced. The last leader that it names may have missed later
@@ -58,16 +20,10 @@ impl Replicas {
     pub fn doubt_all_logs(&self) -> bool {
         for partition in self.all() {
             if self.registration(&partition).is_some_and(|registration| registration.replicas.len() > 1) {
-                self.losses.add(partition.topic_id, partition.topic_partition.partition, Some(Loss::Metadata));
+                self.host.set_stale(partition.place(), Some(Stale::OlderMetadata));
             }
         }
-        self.doubt_older_logs(&self.all())
-    }
-
-    /// A replica is in sync, or has left this broker.
-    pub(super) fn end_loss(&self, topic_id: Uuid, index: i32) {
-        self.losses.remove(topic_id, index);
-        self.older_logs.remove((topic_id, index));
+        self.store_integrity()
     }
 
     /// Whether a replica whose log is missing gets an empty one now: it copies from others, or the controller has elected it
@@ -75,7 +31,9 @@ impl Replicas {
     pub(super) fn may_replace_log(&self, topic: &TopicImage, index: i32, partition: &PartitionRegistration) -> bool {
         let id = self.host.id;
         // `retry_for_room` creates those that wait for room.
-        if !self.losses.contains(topic.id, index) || self.waiting_for_room.lock().contains_key(&(topic.id, index)) {
+        if !self.host.integrity.of((topic.id, index), Integrity::has_no_log)
+            || self.waiting_for_room.lock().contains_key(&(topic.id, index))
+        {
             return false;
         }
 
@@ -91,8 +49,8 @@ impl Replicas {
 
     /// The partitions without a leader whose replica on this broker was in a log dir that is missing.
     pub fn partitions_that_miss_a_log_dir(&self) -> Vec<TopicPartition> {
-        let (image, losses) = (self.image(), self.losses.replicas.lock().clone());
-        let missing = losses.into_iter().filter(|(_, loss)| *loss == Some(Loss::LogDir));
+        let (image, findings) = (self.image(), self.host.integrity.all());
+        let missing = findings.into_iter().filter(|(_, it)| it.integrity.loss() == Some(Loss::LogDir));
         let waiting = missing.filter_map(|((topic_id, index), _)| {
             let topic = image.topics.by_id(topic_id)?;
             let has_leader = topic.partitions.get(&index)?.has_leader();
@@ -113,9 +71,9 @@ impl Replicas {
     }
 
     fn log_report(&self, topic_id: Uuid, index: i32, registration: &PartitionRegistration) -> Option<LogReport> {
-        let id = self.host.id;
+        let (id, loss) = (self.host.id, self.host.integrity.of((topic_id, index), Integrity::loss));
         let is_wanted = if registration.has_leader() {
-            registration.counts_on(id) && !registration.isr.contains(&id) && self.losses.get(topic_id, index).is_some()
+            registration.counts_on(id) && !registration.isr.contains(&id) && loss.is_some()
         } else {
             registration.replicas.contains(&id)
         };
@@ -123,31 +81,42 @@ impl Replicas {
             return None;
         }
 
-        let (loss, leader_epoch) = (self.losses.get(topic_id, index), registration.leader_epoch);
+        let leader_epoch = registration.leader_epoch;
         let (tail, trust) = match self.topics.load().get(&topic_id).and_then(|partitions| partitions.get(&index)) {
             // The only replica is elected without a report.
             Some(_) if registration.replicas.len() == 1 => return None,
             // A log that cannot be read may still have the most records.
             Some(partition) if partition.is_offline() || partition.is_retired() => return None,
             Some(partition) if partition.published().leader_epoch != leader_epoch => return None,
-            Some(partition) => {
-                (log_tail(partition.reader()).with_high_watermark(partition.high_watermark()), self.trust(partition))
-            }
+            Some(partition) => (
+                log_tail(partition.reader()).with_high_watermark(partition.high_watermark()),
+                self.trust(partition, registration),
+            ),
             None if loss.is_some() => (LogTail::default(), Trust::Doubtful),
             None => return None,
         };
         Some(LogReport { topic_id, partition_id: index, leader_epoch, loss, tail, trust })
     }
 
-    fn trust(&self, partition: &Partition) -> Trust {
-        let key = (partition.topic_id, partition.topic_partition.partition);
-        let is_stale = self.is_doubted(key, partition.log_dir()) || self.older_logs.contains(key);
-        if is_stale || self.host.damage.get(key).is_some() || partition.reader().lost_from().is_some() {
-            Trust::Doubtful
-        } else if partition.is_marked_synced() {
-            Trust::Synced
-        } else {
-            Trust::Intact
+    fn trust(&self, partition: &Partition, registration: &PartitionRegistration) -> Trust {
+        let trust = self.host.integrity.of(partition.place(), |it| it.trust(partition.is_marked_synced()));
+        if registration.is_newcomer(self.host.id) { Trust::Doubtful } else { trust }
+    }
+
+    /// The reports about replicas whose integrity the metadata does not show yet.
+    pub(crate) fn integrity_reports(&self, scope: &Scope) -> Vec<IntegrityReport> {
+        let (image, id, mut reports) = (self.image(), self.host.id, Vec::new());
+        for topic in scope.topics(&image).into_iter().filter(|_| image.features.records_integrity()) {
+            for (index, registration) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&id)) {
+                let (place, known) = ((topic.id, *index), &registration.integrity);
+                let (is_complete, lost) = self.host.integrity.of(place, |it| (it.is_complete(), it.given_up.clone()));
+                if known.incomplete.contains(&id) == is_complete || !known.has_recorded(&lost) {
+                    reports.push(IntegrityReport { topic_id: topic.id, partition_id: *index, is_complete, lost });
+                } else if !lost.is_empty() {
+                    self.host.change_findings(place, |it| it.integrity.given_up = 0..0);
+                }
+            }
         }
+        reports
     }
 }

@@ -47,10 +47,10 @@ pub(super) enum Others {
 
 impl Others {
     pub(super) fn of(registration: &PartitionRegistration, broker: i32) -> Self {
-        let PartitionRegistration { replicas, isr, elr, .. } = registration;
+        let PartitionRegistration { replicas, isr, .. } = registration;
         if replicas.len() == 1 {
             Others::None
-        } else if isr.is_empty() || isr.contains(&broker) || elr.contains(&broker) {
+        } else if isr.is_empty() || registration.is_electable(broker) {
             Others::Undecided
         } else {
             Others::InSync

@@ -7,26 +7,25 @@
 mod catching_up;
 pub mod committer;
 mod copies;
-pub(crate) mod damage;
 mod deletions;
 pub mod directories;
 mod finding;
 pub mod followed;
 pub mod handover;
 pub mod hanging;
-mod healed;
 pub mod health;
 pub mod host;
 pub mod in_sync_changes;
+pub(crate) mod integrity;
 mod losses;
 mod missing;
 pub mod moves;
-mod older_logs;
 mod opening;
 mod parallel;
 pub mod partition;
 pub(crate) mod placement;
 mod removal;
+mod repaired;
 pub(crate) mod rewriting;
 mod strays;
 pub(crate) mod unproven;
@@ -52,9 +51,7 @@ use uuid::Uuid;
 use deletions::Deletions;
 use directories::Directories;
 use host::Host;
-use losses::Losses;
 use moves::Moves;
-use older_logs::OlderLogs;
 use parallel::{in_parallel, side_by_side};
 use partition::{Partition, Refusal, mirror_phase};
 use unproven::UnprovenLogs;
@@ -114,8 +111,6 @@ pub struct Replicas {
     applied: watch::Sender<i64>,
     deletions: Deletions,
     moves: Moves,
-    losses: Losses,
-    older_logs: OlderLogs,
     /// What a disk that is full or hangs could not take: to be opened in the log dir where it lies, or to be created.
     waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
     /// A healed log was added to those.
@@ -144,8 +139,6 @@ impl Replicas {
             topics: ArcSwap::default(),
             deletions: Deletions::default(),
             moves: Moves::default(),
-            losses: Losses::default(),
-            older_logs: OlderLogs::default(),
             waiting_for_room: Mutex::default(),
             has_healed: Notify::new(),
             unproven: UnprovenLogs::default(),
@@ -351,7 +344,7 @@ impl Replicas {
             let Some(registration) = topic.partitions.get(index) else { return };
             let id = self.host.id;
             if !registration.replicas.contains(&id) {
-                self.end_loss(topic.id, *index);
+                self.host.forget_findings((topic.id, *index));
                 gone.lock().extend(known.get(index).cloned());
                 return;
             }
@@ -364,6 +357,9 @@ impl Replicas {
                 }
                 None => match self.create_partition(image, topic, *index, &config, now) {
                     Some(partition) => {
+                        if registration.is_newcomer(id) {
+                            partition.repair_state.note_added(registration.leader_epoch);
+                        }
                         opened.lock().insert(*index, Arc::clone(&partition));
                         partition
                     }
@@ -371,9 +367,8 @@ impl Replicas {
                 },
             };
             if registration.has_leader() && registration.isr.contains(&id) {
-                self.end_loss(topic.id, *index);
+                self.host.set_stale(partition.place(), None);
             }
-            self.tell_older_log(&partition, registration);
             if !known.contains_key(index) {
                 lead_or_follow(&partition, registration, image);
             } else if partition.offer_metadata(registration, image) {
@@ -381,8 +376,6 @@ impl Replicas {
             }
         };
         in_parallel(indexes, follow_one);
-        self.end_doubts();
-        self.end_older_logs();
         let opened = opened.into_inner();
         if !opened.is_empty() {
             self.take_in(topic.id, opened);
@@ -395,15 +388,8 @@ impl Replicas {
         let all = known.iter().chain(&opened).map(|(index, partition)| (*index, Arc::clone(partition)));
         let all = Arc::new(all.collect::<BTreeMap<_, _>>());
         self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&all)));
-        self.note_lost_heads(opened.into_values());
+        self.host.integrity.is_unsaved.notify_one();
         self.host.unreported.add([topic_id]);
-    }
-
-    /// Call it once the partitions are hosted: healing forgets the damage of a replica that it does not find.
-    fn note_lost_heads(&self, partitions: impl IntoIterator<Item = Arc<Partition>>) {
-        for partition in partitions.into_iter().filter(|partition| partition.reader().lost_from().is_some()) {
-            self.host.damage.on_lost_head(partition.place());
-        }
     }
 
     /// Whether this broker had a replica by the metadata before the change that is being acted on.
@@ -424,6 +410,7 @@ impl Replicas {
     /// Flushes and closes every log, writes the checkpoints and the clean shutdown marks.
     pub fn close(&self, broker_epoch: i64, now: Timestamp) {
         let partitions = self.all();
+        self.store_integrity();
         self.directories.stop_committers();
         let close = |log_dir: usize| {
             let own: Vec<_> = partitions.iter().filter(|partition| partition.log_dir() == log_dir).collect();

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::HashMap;
-use milena_metadata::image::{MetadataImage, TopicImage};
-use milena_metadata::log_report::Loss;
+use milena_integrity::{Integrity, Stale};
+use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use milena_protocol::{Offset, Timestamp, TopicPartition};
 use milena_storage::log_dir::LoadLog;
-use milena_storage::{LogConfig, StorageError};
+use milena_storage::{Log, LogConfig, StorageError};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -21,7 +21,8 @@ impl Replicas {
     pub(super) fn load(&self, now: Timestamp) {
         let image = self.image();
         self.directories.begin();
-        let found = self.find_logs(&image);
+        let (returned, found) = (self.restore_integrity(), self.find_logs(&image));
+        self.doubt_returned_logs(&image, &found, &returned);
         let mut work = self.places(&image, &found);
         let outdated = self.outdated(&work);
         let configs: BTreeMap<Uuid, Arc<LogConfig>> =
@@ -56,15 +57,13 @@ impl Replicas {
                 lead_or_follow(partition, registration, &image);
             }
         });
-        self.read_older_logs();
-        self.doubt_older_logs(&opened);
         self.host.following.wake();
         let mut topics: HashMap<Uuid, BTreeMap<i32, Arc<Partition>>> = HashMap::new();
         for partition in opened {
             topics.entry(partition.topic_id).or_default().insert(partition.topic_partition.partition, partition);
         }
         self.topics.store(Arc::new(topics.into_iter().map(|(id, partitions)| (id, Arc::new(partitions))).collect()));
-        self.note_lost_heads(self.all());
+        self.store_integrity();
         self.outdated.lock().extend(outdated.iter().copied());
         for log_dir in outdated {
             self.forget_removed(log_dir);
@@ -112,7 +111,6 @@ impl Replicas {
             let Some(partition) = opened else { continue };
             self.waiting_for_room.lock().remove(&key);
             lead_or_follow(&partition, registration, &image);
-            self.doubt_older_logs(std::slice::from_ref(&partition));
             self.take_in(topic_id, BTreeMap::from([(index, partition)]));
         }
         self.host.following.wake();
@@ -187,7 +185,7 @@ impl Replicas {
                     self.waiting_for_room.lock().insert((topic.id, index), lies_in);
                 } else if let (StorageError::Corrupt(damage), Opening::Existing) = (&error, opening) {
                     self.waiting_for_room.lock().remove(&(topic.id, index));
-                    self.host.damage.on_refusal((topic.id, index), log_dir, damage);
+                    self.host.on_refusal((topic.id, index), log_dir, damage);
                 }
                 None
             }
@@ -215,6 +213,23 @@ impl Replicas {
         }
     }
 
+    pub(super) fn to_load(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        config: &Arc<LogConfig>,
+        now: Timestamp,
+    ) -> LoadLog {
+        LoadLog {
+            topic_partition: TopicPartition { topic: Arc::clone(&topic.name), partition: index },
+            topic_id: Some(topic.id),
+            config: in_phase(config, mirror_phase(image, topic.id, index)),
+            now,
+            producer_id_expiration_ms: self.settings.producer_id_expiration_ms(image),
+        }
+    }
+
     fn open_partition(
         &self,
         image: &MetadataImage,
@@ -224,14 +239,9 @@ impl Replicas {
         config: &Arc<LogConfig>,
         now: Timestamp,
     ) -> Result<Arc<Partition>, StorageError> {
-        let topic_partition = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
-        let load = LoadLog {
-            topic_partition: topic_partition.clone(),
-            topic_id: Some(topic.id),
-            config: in_phase(config, mirror_phase(image, topic.id, index)),
-            now,
-            producer_id_expiration_ms: self.settings.producer_id_expiration_ms(image),
-        };
+        let (place, topic_partition) =
+            ((topic.id, index), TopicPartition { topic: Arc::clone(&topic.name), partition: index });
+        let load = self.to_load(image, topic, index, config, now);
         let mut opened = match opening {
             Opening::Existing => {
                 let stored = self.directories.recovery_point(log_dir, &topic_partition);
@@ -242,19 +252,71 @@ impl Replicas {
                         target: "kafka.log.LogManager",
                         "The log of {topic_partition} ends at offset {end}, but had records up to {stored} on stable storage"
                     );
-                    self.losses.add(topic.id, index, Some(Loss::Log));
+                    if !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
+                        self.host.set_stale(place, Some(Stale::LostLog));
+                    }
                 }
                 opened
             }
             Opening::New => self.directories.create_log(log_dir, load, image)?,
         };
-        // Known damage belongs to an earlier log of this replica.
-        self.host.damage.forget((topic.id, index));
-        if opened.log.reader().lost_from().is_some() && !image.features.checks_replicas() {
-            opened.log.give_up_below(Offset::MAX)?;
+        if opening == Opening::New {
+            // The other findings belong to an earlier log of this replica.
+            let stale = self.host.integrity.of(place, |it| it.stale);
+            self.host.forget_findings(place);
+            self.host.set_stale(place, stale);
+        } else if let Some(registration) = topic.partitions.get(&index) {
+            self.examine(place, &mut opened.log, registration, image)?;
         }
         let replication = self.replication(image, &topic.name, config);
         Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
+    }
+
+    /// Notes what recovery has found in a log, and has its known corruption checked again.
+    fn examine(
+        &self,
+        place: super::finding::Key,
+        log: &mut Log,
+        registration: &PartitionRegistration,
+        image: &MetadataImage,
+    ) -> Result<(), StorageError> {
+        let (reader, known) = (log.reader(), self.host.integrity.get(place));
+        if log.was_corrupt() && known.integrity.stale.is_none() && self.must_catch_up(registration) {
+            self.host.set_stale(place, Some(Stale::Unconfirmed));
+        }
+        if reader.is_compacted() {
+            known.integrity.corrupt.keys().try_for_each(|base_offset| log.note_vanished(*base_offset))?;
+        }
+
+        let can_be_repaired = image.features.checks_replicas();
+        if !can_be_repaired && reader.lost_from().is_some() {
+            log.give_up_below(Offset::MAX)?;
+        }
+        if let Some(before) =
+            reader.before_vanished().first().filter(|_| !can_be_repaired || registration.replicas.len() == 1)
+        {
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "A segment of {} is missing after the one at offset {before}. No replica can repair that, so its records are lost",
+                log.topic_partition()
+            );
+            log.give_up_vanished()?;
+        }
+
+        let before_vanished = reader.before_vanished();
+        if known.has_work() || !before_vanished.is_empty() {
+            self.host.change_findings(place, |findings| {
+                (findings.is_offline, findings.refused_in) = (false, None);
+                findings.suspects.extend(findings.integrity.corrupt.keys());
+                for base_offset in before_vanished {
+                    findings.add_corrupt(
+                        base_offset,
+                        format!("the segment after the one at offset {base_offset} is missing"),
+                    );
+                }
+            });
+        }
+        Ok(())
     }
 }
 

@@ -16,6 +16,8 @@ mod nearest;
 mod outcome;
 mod pace;
 mod reading;
+mod rebuilding;
+mod repair_state;
 mod sync_state;
 mod syncing;
 mod tier_state;
@@ -53,6 +55,7 @@ pub(super) use mirroring::{in_phase, mirror_phase};
 pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
 use pace::Pace;
 pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
+use repair_state::RepairState;
 use sync_state::SyncState;
 pub use tier_state::TierState;
 
@@ -93,6 +96,7 @@ pub struct Partition {
     /// Until when consumers are expected to read from this follower.
     has_readers_until_ms: AtomicI64,
     sync_state: SyncState,
+    pub(super) repair_state: RepairState,
     /// Whether the tier keeps this broker from leading.
     pub tier_state: TierState,
     /// Its log is deleted: no checkpoint may list it any more.
@@ -114,7 +118,7 @@ impl Partition {
         log.on_high_watermark(core.published().high_watermark);
         syncing::note_config(host, log.config());
 
-        Arc::new_cyclic(|this| Self {
+        let partition = Arc::new_cyclic(|this| Self {
             topic_partition: log.topic_partition().clone(),
             topic_id,
             this: Weak::clone(this),
@@ -135,12 +139,17 @@ impl Partition {
             writes: Pace::default(),
             has_readers_until_ms: AtomicI64::new(0),
             sync_state: SyncState::default(),
+            repair_state: RepairState::new(),
             tier_state: TierState::new(),
             is_removed: AtomicBool::new(false),
             fetch_waiters: FetchWaiters::default(),
             followers: WaitingFollowers::default(),
             follower_heard: Notify::new(),
-        })
+        });
+        if partition.reader.lost_from().is_some() {
+            partition.note_lost_head();
+        }
+        partition
     }
 
     /// The same partition, for those who must not keep it.
@@ -487,7 +496,9 @@ impl Partition {
             return self.fail_log_dir(&format_args!("a write of {} failed", self.topic_partition));
         }
         self.sync_state.is_marked.store(log.is_marked_synced(), Ordering::Relaxed);
-        self.sync_state.was_corrupt.store(log.was_corrupt(), Ordering::Relaxed);
+        if self.repair_state.has_lost_head.load(Ordering::Relaxed) && !self.is_retired() {
+            self.note_lost_head();
+        }
         let position = log.position();
         self.decide(log, |core, context| core.on_log(position, context));
         self.followers.on_log_end(self, position.log_end_offset);
@@ -531,13 +542,14 @@ impl Partition {
         }
         if let Some(log_start_offset) = effects.log_start_offset {
             let _write = self.progress().begin_write();
-            if let Err(error) =
-                crate::env::blocking(|| log.increment_log_start_offset(log_start_offset, Reason::Replication))
-            {
+            if let Err(error) = crate::env::blocking(|| self.follow_log_start(log, log_start_offset)) {
                 let name = &self.topic_partition;
                 tracing::error!(target: "kafka.log.LogManager", "cannot delete the first records of {name}: {error}");
             }
-            self.on_log_changed(log);
+            // Without progress, the core would ask again at once.
+            if log.log_start_offset() >= log_start_offset || log.is_offline() {
+                self.on_log_changed(log);
+            }
         }
     }
 

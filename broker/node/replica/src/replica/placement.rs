@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use milena_integrity::Integrity;
 use milena_metadata::LOST_DIRECTORY;
 use milena_metadata::image::PartitionRegistration;
 use milena_metadata::record::LEADER_RECOVERING;
@@ -63,7 +64,7 @@ impl Replicas {
                     // It must leave the ELR before it gets an empty log. A controller of an older release reads no report of a loss.
                     None if registration.has_leader()
                         && registration.elr.contains(&self.host.id)
-                        && self.losses.contains(topic.id, *index) =>
+                        && self.host.integrity.of((topic.id, *index), Integrity::has_no_log) =>
                     {
                         LOST_DIRECTORY
                     }

@@ -15,7 +15,7 @@ use super::{Replicas, strays, unproven};
 impl Replicas {
     /// Gives up a topic's partitions and renames their directories, many at once.
     pub(super) async fn delete(self: &Arc<Self>, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
-        topic.partitions.keys().for_each(|index| self.end_loss(topic.id, *index));
+        topic.partitions.keys().for_each(|index| self.host.forget_findings((topic.id, *index)));
         let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
         self.remove(image, partitions.values().map(Arc::clone).collect(), Reason::TopicDeleted, now).await;
     }
@@ -50,12 +50,18 @@ impl Replicas {
                 && (before.mirrors.refuses_writes(topic_id, index).is_some()
                     || successor.is_some_and(|topic| image.mirrors.refuses_writes(topic.id, index).is_some()));
             let MirroredPartition { own_from, shared_crc, .. } = before.mirrors.partition(topic_id, index);
-            let needs_proof =
-                image.features.checks_replicas() && partition.reader().log_start_offset() < partition.high_watermark();
-            let successor = known.filter(|_| needs_proof).map(|after| {
-                let before = before.topics.partition_by_id(topic_id, index);
-                before.map_or(-1, |before| unproven::successor(before, after, self.host.id))
-            });
+            let former = before.topics.partition_by_id(topic_id, index);
+            // The high watermark of a log that an election has passed over does not show how much of it was acknowledged.
+            let is_passed_over = former.is_some_and(|it| it.integrity.passed_over.contains(&self.host.id));
+            let committed_end =
+                if is_passed_over { partition.reader().log_end_offset() } else { partition.high_watermark() };
+            let is_newcomer =
+                image.features.records_integrity() && former.is_some_and(|it| it.is_newcomer(self.host.id));
+            let added_in = partition.repair_state.added_in().filter(|_| is_newcomer);
+            let has_records = image.features.checks_replicas() && partition.reader().log_start_offset() < committed_end;
+            let successor = known
+                .filter(|after| has_records && milena_integrity::needs_check(added_in, after))
+                .map(|after| former.map_or(-1, |former| unproven::successor(former, after, self.host.id)));
             async move {
                 let remove_log = |log: &mut Log| {
                     if is_kept || (is_recovered && log.log_start_offset() < log.log_end_offset()) {
@@ -65,7 +71,7 @@ impl Replicas {
                         };
                         this.keep_log(&partition, log, own_from.filter(is_shared), now);
                     } else if let Some(successor) = successor {
-                        if !this.await_proof(&partition, log, successor, reason) {
+                        if !this.await_proof(&partition, log, (successor, committed_end), reason) {
                             this.keep_log(&partition, log, None, now);
                         }
                     } else {

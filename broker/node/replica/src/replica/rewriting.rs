@@ -1,10 +1,17 @@
-//! Only one thread at a time writes `.cleaned` files in a log: a cleaner, or the healer.
+//! Who may rewrite a log. Only one thread at a time writes `.cleaned` files there: a cleaner, or a repair. And no cleaner does while
+//! another broker copies or compares the log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use milena_storage::{Cuts, LogReader};
 use parking_lot::Mutex;
 
 use crate::store_access::Place;
+
+/// A hold ends by itself if it is not renewed for this long.
+pub(crate) const HOLD_TIME: Duration = Duration::from_mins(1);
 
 /// The logs that are taken.
 #[derive(Debug, Default)]
@@ -20,10 +27,49 @@ impl Rewriting {
         let is_free = self.0.lock().insert(place);
         is_free.then(|| Turn(self, place))
     }
+
+    pub(crate) fn is_taken(&self, place: Place) -> bool {
+        self.0.lock().contains(&place)
+    }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         self.0.0.lock().remove(&self.1);
+    }
+}
+
+/// The holds on logs, each with a random id. `now` is the steady clock.
+#[derive(Debug, Default)]
+pub(crate) struct Holds(Mutex<BTreeMap<(Place, u64), Hold>>);
+
+#[derive(Debug)]
+struct Hold {
+    until: Duration,
+    reader: Weak<LogReader>,
+    cuts: Cuts,
+}
+
+impl Holds {
+    pub(crate) fn begin(&self, key: (Place, u64), reader: &Arc<LogReader>, now: Duration) {
+        let mut holds = self.0.lock();
+        holds.retain(|_, hold| now < hold.until);
+        holds.insert(key, Hold { until: now + HOLD_TIME, reader: Arc::downgrade(reader), cuts: reader.cuts() });
+    }
+
+    /// Renews a hold, and returns its log. `None` if the hold has ended, or the log was truncated or repaired since it began.
+    pub(crate) fn renew(&self, key: (Place, u64), now: Duration) -> Option<Arc<LogReader>> {
+        let mut holds = self.0.lock();
+        let hold = holds.get_mut(&key).filter(|hold| now < hold.until)?;
+        hold.until = now + HOLD_TIME;
+        hold.reader.upgrade().filter(|reader| !reader.was_cut_since(hold.cuts))
+    }
+
+    pub(crate) fn end(&self, key: (Place, u64)) {
+        self.0.lock().remove(&key);
+    }
+
+    pub(crate) fn has(&self, place: Place, now: Duration) -> bool {
+        self.0.lock().range((place, 0)..=(place, u64::MAX)).any(|(_, hold)| now < hold.until)
     }
 }

@@ -1,7 +1,7 @@
 //! Logs that a reassignment has taken from this broker. Each stays until another broker has shown its committed records.
 //!
 //! Such a log has its `-delete` name already, and a marker in its directory. The marker is an empty file, which a full disk also
-//! takes. Its name has what the proof needs, so the proof goes on after a restart. `scrubbing/proof` asks for it.
+//! takes. Its name has what the proof needs, so the proof goes on after a restart. `scrubbing/old_logs` asks for it.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -40,8 +40,6 @@ pub(crate) struct Unproven {
     pub(crate) marker: Marker,
     /// Whether a start has found it. The log was not synced when it left.
     pub(crate) has_restarted: bool,
-    /// When the first attempt has failed, by the steady clock.
-    pub(crate) fails_since: Option<std::time::Duration>,
 }
 
 /// What the log was when it left.
@@ -49,19 +47,23 @@ pub(crate) struct Unproven {
 pub(crate) struct Marker {
     pub(crate) log_start_offset: Offset,
     pub(crate) last_stable_offset: Offset,
+    /// The records below may have been acknowledged.
     pub(crate) high_watermark: Offset,
     pub(crate) log_end_offset: Offset,
     pub(crate) keys_end: Offset,
     pub(crate) is_compacted: bool,
     /// The replica that was added in the place of this one; -1 if none was.
     pub(crate) successor: i32,
+    /// No key repeats below this offset. Release 0.7.0 does not write it.
+    pub(crate) first_dirty_offset: Offset,
 }
 
 impl Marker {
     fn name(&self) -> String {
         let offsets =
             [self.log_start_offset, self.last_stable_offset, self.high_watermark, self.log_end_offset, self.keys_end];
-        let fields = offsets.into_iter().chain([self.is_compacted.into(), self.successor.into()]);
+        let fields =
+            offsets.into_iter().chain([self.is_compacted.into(), self.successor.into(), self.first_dirty_offset]);
         format!("{PREFIX}{}{SUFFIX}", fields.map(|field| field.to_string()).collect::<Vec<_>>().join("."))
     }
 
@@ -76,6 +78,7 @@ impl Marker {
             keys_end: next()?,
             is_compacted: next()? != 0,
             successor: next()?.try_into().ok()?,
+            first_dirty_offset: next().unwrap_or(0),
         })
     }
 }
@@ -105,16 +108,23 @@ impl UnprovenLogs {
 
 impl Replicas {
     /// Renames a log that has moved to other brokers, and withholds its deletion. Returns false if the disk refuses.
-    pub(super) fn await_proof(&self, partition: &Partition, log: &mut Log, successor: i32, reason: Reason) -> bool {
+    pub(super) fn await_proof(
+        &self,
+        partition: &Partition,
+        log: &mut Log,
+        (successor, high_watermark): (i32, Offset),
+        reason: Reason,
+    ) -> bool {
         let (reader, log_dir) = (partition.reader(), partition.log_dir());
         let marker = Marker {
             log_start_offset: reader.log_start_offset(),
             last_stable_offset: partition.last_stable_offset(),
-            high_watermark: partition.high_watermark(),
+            high_watermark,
             log_end_offset: reader.log_end_offset(),
             keys_end: reader.keys_end(),
             is_compacted: reader.is_compacted(),
             successor,
+            first_dirty_offset: reader.first_dirty_offset().unwrap_or(0),
         };
         let is_marked = self.directories.create_marker(log_dir, &log.dir(), &marker.name());
         let renamed = is_marked.then(|| log.rename_for_deletion(Uuid::from_u128(rand::random()), reason));
@@ -122,7 +132,7 @@ impl Replicas {
 
         self.directories.forget(log_dir);
         let (place, name) = (partition.place(), partition.topic_partition.clone());
-        self.unproven.add(Unproven { place, name, log_dir, deletion, marker, has_restarted: false, fails_since: None });
+        self.unproven.add(Unproven { place, name, log_dir, deletion, marker, has_restarted: false });
         true
     }
 
@@ -131,15 +141,7 @@ impl Replicas {
         match (directory.topic_id, self.marker_in(log_dir, &directory.path)) {
             (Some(topic_id), Some(marker)) => {
                 let (place, name) = ((topic_id, directory.topic_partition.partition), directory.topic_partition);
-                self.unproven.add(Unproven {
-                    place,
-                    name,
-                    log_dir,
-                    deletion,
-                    marker,
-                    has_restarted: true,
-                    fails_since: None,
-                });
+                self.unproven.add(Unproven { place, name, log_dir, deletion, marker, has_restarted: true });
             }
             _ => self.schedule_deletion(log_dir, deletion),
         }
@@ -165,8 +167,10 @@ mod tests {
             keys_end: 4,
             is_compacted: true,
             successor: -1,
+            first_dirty_offset: 2,
         };
         assert_eq!(Marker::parse(&marker.name()), Some(marker));
+        assert_eq!(Marker::parse("awaits-proof.3.5.7.9.4.1.-1.tmp").map(|it| it.first_dirty_offset), Some(0));
         assert_eq!(Marker::parse("awaits-proof.1.2.tmp"), None);
     }
 }

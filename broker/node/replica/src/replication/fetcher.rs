@@ -341,9 +341,7 @@ impl Fetcher {
         };
 
         let write_checkpoints = || self.node.replicas.write_bounds(partition);
-        let may_lead_uncleanly = || self.node.allows_unclean_elections(&name.topic);
-        match partition.on_fetch_answer(read_for, answer, self.node.now(), write_checkpoints, may_lead_uncleanly).await
-        {
+        match partition.on_fetch_answer(read_for, answer, self.node.now(), write_checkpoints).await {
             Ok(is_useful) => {
                 if !is_useful && failures == USELESS_ANSWERS_MAX {
                     tracing::warn!(

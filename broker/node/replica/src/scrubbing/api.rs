@@ -6,8 +6,9 @@
 use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use milena_integrity::PeerLog;
 use milena_metrics::verification::Verdict;
-use milena_protocol::{Offset, Timestamp};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::scrub::{Digest, Piece, Question, Wanted};
 use serde::{Deserialize, Serialize};
 
@@ -27,19 +28,29 @@ pub(super) enum Ask {
     Piece(Wanted),
     /// The leader tells a follower how far the scrub has come, so that the next leader goes on from there.
     Note(Record),
+    /// A comparison has found that the replica differs from the leader, or that it does not.
+    Differs(bool),
+    /// Keeps the cleaner away from the log, under this random id. It ends by itself unless it is renewed.
+    Hold(u64),
+    Renew(u64),
+    Release(u64),
+    /// Where a copy of the held log begins.
+    Start(u64),
+    /// About so many bytes of these offsets of the held log. It is refused if the log was truncated since the hold began.
+    Copy(u64, Range<Offset>, usize),
 }
 
 /// Work that may take longer than a request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Job {
     Digest(Question, Urgency),
-    /// Heals the damage that the replica knows.
+    /// Repairs what the replica knows against its log.
     Heal,
-    /// Gives up its lost oldest segments.
-    GiveUpHead,
+    /// The operator has preferred this replica: it gives up the records that it lacks.
+    GiveUp,
     /// Fills the gaps in the segments that hold these offsets.
     Fill(Vec<Offset>),
-    /// Takes the batches of this broker for the segments that hold these offsets.
+    /// Takes the batches of this broker for the segments that hold these offsets. A compacted log is rebuilt.
     Replace(i32, Vec<Range<Offset>>),
 }
 
@@ -48,6 +59,8 @@ pub(super) enum Urgency {
     /// `log.scrub.max.bytes.per.second` applies.
     Scheduled,
     Now,
+    /// `log.repair.max.bytes.per.second` applies. It needs `milena.version` 7.
+    Check,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -57,17 +70,21 @@ pub(super) enum Answer {
     Running,
     Digest(Digest),
     Piece(Piece),
+    /// The base offset of the first segment, and the `.snapshot` of its producers.
+    Start(Offset, Vec<u8>),
     /// With a sentence for each repair.
     Done(Vec<String>),
 }
 
 /// Where a replica stands.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Status {
     pub(super) log_start_offset: Offset,
     /// Where it began, if it has lost its oldest segments.
     pub(super) lost_from: Option<Offset>,
-    /// It has lost the records below this offset, and has given them up.
+    /// The offsets that its broker knows to be lost. Release 0.7.0 names only their end.
+    pub(super) given_up_start: Offset,
     pub(super) given_up_end: Offset,
     pub(super) log_end_offset: Offset,
     pub(super) high_watermark: Offset,
@@ -76,8 +93,26 @@ pub(super) struct Status {
     pub(super) first_dirty_offset: Option<Offset>,
     pub(super) is_compacted: bool,
     pub(super) is_healing: bool,
-    /// Whether others may copy from it.
+    /// Whether others may copy a range from it.
     pub(super) is_source: bool,
+    /// Whether others may be rebuilt from it.
+    pub(super) may_give_log: bool,
+    /// The leader epoch in which it leads.
+    pub(super) leads_in: Option<LeaderEpoch>,
+    pub(super) size_in_bytes: u64,
+}
+
+impl Status {
+    pub(super) fn log(&self) -> PeerLog {
+        PeerLog {
+            offsets: self.log_start_offset..self.log_end_offset,
+            deleted_end: self.lost_from.unwrap_or(self.log_start_offset),
+            lost: self.given_up_start..self.given_up_end,
+            is_compacted: self.is_compacted,
+            may_give_range: self.is_source,
+            may_give_log: self.may_give_log,
+        }
+    }
 }
 
 /// What the replicas remember of a partition's scrubs.

@@ -8,7 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join, try_join_all};
+use milena_integrity::Peer;
+use milena_metadata::PartitionRegistration;
 use milena_protocol::Offset;
 use milena_storage::LogReader;
 use milena_storage::scrub::{Damage, Digest, Method, Question};
@@ -16,6 +18,7 @@ use tokio::time::sleep;
 
 use super::api::{Answer, Ask, Job, Status, Urgency};
 use super::scrubber::Scrubber;
+use crate::replica::rewriting::HOLD_TIME;
 use crate::store_access::Place;
 
 /// How many rounds may narrow a difference down. Each makes a single range 256 times smaller.
@@ -29,7 +32,8 @@ const RANGES_MAX: usize = 10;
 pub(super) enum Party {
     /// The replica on this broker or another one.
     Replica(i32),
-    /// A log that has left this broker.
+    /// A log that has left this broker. It comes first, and is compared with one replica. A key does not count if that replica has
+    /// a later record of it.
     Old(Arc<LogReader>, Status),
 }
 
@@ -41,8 +45,6 @@ pub(super) struct Comparison<'a> {
     pub(super) offsets: Range<Offset>,
     /// Whether the topic is being compacted. Otherwise live keys are compared only where batches differ.
     pub(super) is_compacted: bool,
-    /// For an old log and a replica: a key does not count if the replica has a later record of it.
-    pub(super) skips_replaced: bool,
     pub(super) urgency: Urgency,
 }
 
@@ -72,11 +74,44 @@ struct Round {
 impl Scrubber {
     /// The error says why the range was not seen. Cancel-safe.
     pub(super) async fn compare(self: &Arc<Self>, comparison: &Comparison<'_>) -> Result<Outcome, String> {
+        let id = |party: &Party| if let Party::Replica(broker) = party { Some(*broker) } else { None };
+        let held: Vec<i32> = comparison.parties.iter().filter_map(id).filter(|_| comparison.is_compacted).collect();
+        self.holding(comparison.place, &held, rand::random(), Box::pin(self.compare_in_rounds(comparison))).await
+    }
+
+    /// Keeps the cleaners of these brokers away from the log during `work`. A broker that refuses the hold is not waited for.
+    pub(super) async fn holding<T>(
+        self: &Arc<Self>,
+        place: Place,
+        brokers: &[i32],
+        id: u64,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let ask_each = |ask: Ask| join_all(brokers.iter().map(move |broker| self.ask(*broker, place, ask.clone())));
+        let renew = async {
+            loop {
+                sleep(HOLD_TIME / 4).await;
+                ask_each(Ask::Renew(id)).await;
+            }
+        };
+
+        ask_each(Ask::Hold(id)).await;
+        let outcome = tokio::select! {
+            biased;
+            outcome = work => outcome,
+            outcome = renew => outcome,
+        };
+        ask_each(Ask::Release(id)).await;
+        outcome
+    }
+
+    async fn compare_in_rounds(self: &Arc<Self>, comparison: &Comparison<'_>) -> Result<Outcome, String> {
         let Comparison { offsets, is_compacted, parties, .. } = comparison;
-        // A single replica is only checked.
-        let mut round =
-            Round { offsets: offsets.clone(), is_of_keys: *is_compacted && parties.len() > 1, differences: 0 };
-        let mut pauses = PAUSES_MS.into_iter();
+        // A single replica is only checked. An old log often has the very batches of its successor, and has its own pauses.
+        let is_of_old_log = matches!(parties, [Party::Old(..), _]);
+        let is_of_keys = *is_compacted && parties.len() > 1 && !is_of_old_log;
+        let mut round = Round { offsets: offsets.clone(), is_of_keys, differences: 0 };
+        let mut pauses = PAUSES_MS.into_iter().filter(|_| !is_of_old_log);
         loop {
             let (question, statuses, digests) = match self.ask_all(comparison, &round).await {
                 Ok(answers) => answers,
@@ -121,8 +156,8 @@ impl Scrubber {
         let statuses = try_join_all(parties.iter().map(|party| self.status_of(party, place))).await?;
         let question = question(comparison, round, &statuses, [rand::random(), rand::random()])?;
         let digests = match (parties, &statuses[..]) {
-            ([Party::Old(old, _), new], [_, status]) if comparison.skips_replaced && round.is_of_keys => {
-                self.digests_without_replaced(place, old, (new, status), &question).await?
+            ([Party::Old(old, _), new], [_, status]) if round.is_of_keys => {
+                self.digests_without_replaced(comparison, old, (new, status), &question).await?
             }
             _ => try_join_all(parties.iter().map(|it| self.digest_of(it, place, question.clone(), urgency))).await?,
         };
@@ -132,7 +167,7 @@ impl Scrubber {
     /// The replica may have compacted with records that the old log has never had. So it lists their keys, and neither counts these.
     async fn digests_without_replaced(
         self: &Arc<Self>,
-        place: Place,
+        &Comparison { place, urgency, .. }: &Comparison<'_>,
         old: &Arc<LogReader>,
         (new, status): (&Party, &Status),
         question: &Question,
@@ -141,16 +176,25 @@ impl Scrubber {
         let Method::LiveKeys { end, .. } = &mut up_to_now.method else {
             return Err("no keys are asked for".to_owned());
         };
-        let later = std::mem::replace(end, status.last_stable_offset).max(status.log_start_offset)..*end;
+        let mut later = std::mem::replace(end, status.last_stable_offset).max(status.log_start_offset)..*end;
+        let unreadable = |error| format!("the old log cannot be read: {error}");
 
-        let listing = Question { offsets: later, method: Method::Keys, ..*question };
-        let listed = self.digest_of(new, place, listing, Urgency::Now).await?;
-        if !listed.damage.is_empty() {
-            return Ok(vec![Digest::default(), listed]);
+        let mut table = self.reading.key_table(old);
+        while !later.is_empty() {
+            let listing = Question { offsets: later.clone(), method: Method::Keys, ..*question };
+            let listed = self.digest_of(new, place, listing, urgency).await?;
+            if !listed.damage.is_empty() {
+                return Ok(vec![Digest::default(), listed]);
+            }
+            later.start = listed.more_keys_from.map_or(later.end, |from| from.max(later.start + 1));
+            let replace = self.reading.run(Urgency::Now, move |_| Ok(table.replace(listed.keys).map(|()| table)?));
+            table = replace.await.map_err(unreadable)?;
         }
-        let of_new = self.digest_of(new, place, up_to_now, Urgency::Now).await?;
-        let of_old = self.reading.digest_without(Arc::clone(old), question.clone(), listed.keys, Urgency::Now).await;
-        Ok(vec![of_old.map_err(|error| format!("the old log cannot be read: {error}"))?, of_new])
+
+        let of_old = self.reading.digest_with(Arc::clone(old), question.clone(), table, urgency);
+        let of_old = async { of_old.await.map_err(unreadable) };
+        let (of_old, of_new) = try_join(of_old, self.digest_of(new, place, up_to_now, urgency)).await?;
+        Ok(vec![of_old, of_new])
     }
 
     pub(super) async fn status_of(self: &Arc<Self>, party: &Party, place: Place) -> Result<Status, String> {
@@ -161,6 +205,22 @@ impl Scrubber {
                 _ => Err(format!("broker {broker} sends no status")),
             },
         }
+    }
+
+    /// Asks these replicas of a partition how their logs stand.
+    pub(super) async fn peers(
+        self: &Arc<Self>,
+        place: Place,
+        partition: &PartitionRegistration,
+        brokers: &[i32],
+    ) -> Vec<Peer> {
+        let peer = async |id: i32| Peer {
+            id,
+            is_in_sync: partition.isr.contains(&id),
+            is_leaving: partition.removing_replicas.contains(&id),
+            log: self.status_of(&Party::Replica(id), place).await.ok().map(|status| status.log()),
+        };
+        join_all(brokers.iter().map(|id| peer(*id))).await
     }
 
     async fn digest_of(

@@ -44,7 +44,16 @@ impl<T: Clone + Send + Sync + 'static> Jobs<T> {
         id: u64,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<Option<T>, Busy> {
-        let mut job = self.find_or_begin(id, work)?;
+        self.wait_for(id, self.find_or_begin(id, work)?).await
+    }
+
+    /// The same for work that has begun; `None` if none has this id. Cancel-safe.
+    pub(super) async fn wait_if_begun(&self, id: u64) -> Option<Option<T>> {
+        let job = self.jobs.lock().as_ref()?.get(&id)?.clone();
+        self.wait_for(id, job).await.ok()
+    }
+
+    async fn wait_for(&self, id: u64, mut job: Job<T>) -> Result<Option<T>, Busy> {
         job.asked.notify_one();
         let Ok(outcome) = timeout(WAIT, job.outcome.wait_for(Option::is_some)).await else { return Ok(None) };
         job.task.abort();

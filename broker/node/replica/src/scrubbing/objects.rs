@@ -150,7 +150,7 @@ impl Objects<'_> {
             format!("The offsets {} to {} of {name} are uploaded again: {reason}", offsets.start, offsets.end - 1);
         tracing::warn!(target: "kafka.log.remote.RemoteLogManager", "{sentence}");
         let (time_ms, topic, partition) = (self.node.now(), name.topic.to_string(), name.partition);
-        self.node.replicas.host().damage.note_repair(Repair {
+        self.node.replicas.host().integrity.note_repair(Repair {
             time_ms,
             topic,
             partition,

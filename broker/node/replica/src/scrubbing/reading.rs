@@ -1,6 +1,5 @@
 //! Runs the reads of scrubs on threads of low priority, and limits their number and their rate.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,7 +7,7 @@ use std::time::Duration;
 use milena_metrics::Meter;
 use milena_storage::LogReader;
 use milena_storage::compaction::Pace;
-use milena_storage::scrub::{Digest, Method, Question, ScrubError};
+use milena_storage::scrub::{Digest, KeyTable, Method, Question, ScrubError};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -18,8 +17,8 @@ use crate::node::ReplicaNode;
 
 /// How many digests of batches may run at once, for each urgency.
 const BATCH_DIGESTS_MAX: usize = 8;
-/// How many digests of live keys may run at once, for each urgency. They share `log.cleaner.dedupe.buffer.size`.
-const KEY_DIGESTS_MAX: usize = 2;
+/// How many digests of live keys may run at once, for each urgency: one for each size of old log. They share `log.cleaner.dedupe.buffer.size`.
+const KEY_DIGESTS_MAX: usize = 6;
 /// The bytes that one key takes in a hash table that has just doubled.
 const KEY_BYTES: usize = 64;
 /// The rate is looked at after this many bytes.
@@ -30,10 +29,25 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 pub(super) struct Reading {
     node: Arc<ReplicaNode>,
     /// By urgency, then by method.
-    gates: [[Semaphore; 2]; 2],
-    /// The time until which the rate limit holds scheduled scrubs back, by the steady clock.
-    paid_at: Mutex<Duration>,
+    gates: [[Semaphore; 2]; 3],
+    /// By urgency.
+    rates: [Rate; 3],
     pub(super) bytes: Meter,
+}
+
+/// A limit of bytes per second: the time until which it holds work back, by the steady clock.
+#[derive(Default)]
+pub(super) struct Rate(Mutex<Duration>);
+
+impl Rate {
+    /// Counts these bytes, and returns when the work may go on.
+    pub(super) fn pay(&self, bytes: usize, bytes_per_second: i64, now: Duration) -> Duration {
+        let mut paid_at = self.0.lock();
+        // The time of the work since the last call counts, too.
+        *paid_at = now.saturating_sub(LOOK_AGAIN).max(*paid_at)
+            + Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64);
+        *paid_at
+    }
 }
 
 /// Tells a thread that its caller has gone.
@@ -50,8 +64,8 @@ impl Reading {
         let gates = || [BATCH_DIGESTS_MAX, KEY_DIGESTS_MAX].map(Semaphore::new);
         Arc::new(Self {
             node: Arc::clone(node),
-            gates: [gates(), gates()],
-            paid_at: Mutex::default(),
+            gates: [gates(), gates(), gates()],
+            rates: Default::default(),
             bytes: Meter::default(),
         })
     }
@@ -63,22 +77,25 @@ impl Reading {
         question: Question,
         urgency: Urgency,
     ) -> Result<Digest, ScrubError> {
-        self.digest_without(reader, question, BTreeSet::new(), urgency).await
+        let table = self.key_table(&reader);
+        self.digest_with(reader, question, table, urgency).await
     }
 
-    /// See [`LogReader::digest_without`]. Cancel-safe.
-    pub(super) async fn digest_without(
+    pub(super) fn key_table(&self, reader: &LogReader) -> KeyTable {
+        let memory = usize::try_from(self.node.settings().log_cleaner_dedupe_buffer_size).unwrap_or(0);
+        KeyTable::new(reader, memory / KEY_DIGESTS_MAX / KEY_BYTES, rand::random())
+    }
+
+    /// See [`LogReader::digest_with`]. Cancel-safe.
+    pub(super) async fn digest_with(
         self: &Arc<Self>,
         reader: Arc<LogReader>,
         question: Question,
-        replaced: BTreeSet<u64>,
+        table: KeyTable,
         urgency: Urgency,
     ) -> Result<Digest, ScrubError> {
-        let gate = &self.gates[usize::from(urgency == Urgency::Now)][usize::from(question.method != Method::Batches)];
-        let _inside = gate.acquire().await;
-        let memory = usize::try_from(self.node.settings().log_cleaner_dedupe_buffer_size).unwrap_or(0);
-        let keys_max = memory / KEY_DIGESTS_MAX / KEY_BYTES;
-        self.run(urgency, move |pace| reader.digest_without(&question, &replaced, keys_max, pace)).await
+        let _inside = self.gates[urgency as usize][usize::from(question.method != Method::Batches)].acquire().await;
+        self.run(urgency, move |pace| reader.digest_with(&question, table, pace)).await
     }
 
     /// Runs `read` on a separate thread. Its `Pace` callback returns false once the caller is dropped.
@@ -88,35 +105,31 @@ impl Reading {
         read: impl FnOnce(&mut Pace<'_>) -> Result<T, ScrubError> + Send + 'static,
     ) -> Result<T, ScrubError> {
         let (this, wanted) = (Arc::clone(self), Wanted(Arc::new(true.into())));
-        let (is_wanted, may_sleep) = (Arc::clone(&wanted.0), urgency == Urgency::Scheduled && !env::has_one_thread());
+        let (is_wanted, urgency) = (Arc::clone(&wanted.0), if env::has_one_thread() { Urgency::Now } else { urgency });
         let work = move || {
             let mut unpaid = 0;
             let outcome = read(&mut |bytes| {
                 unpaid += bytes;
                 if unpaid >= STEP_BYTES {
-                    this.pay(std::mem::take(&mut unpaid), may_sleep, &is_wanted);
+                    this.pay(std::mem::take(&mut unpaid), urgency, &is_wanted);
                 }
                 is_wanted.load(Ordering::Relaxed)
             });
-            this.pay(unpaid, may_sleep, &is_wanted);
+            this.pay(unpaid, urgency, &is_wanted);
             outcome
         };
         env::in_background("log-scrubber", work).await.unwrap_or(Err(ScrubError::Stopped))
     }
 
-    fn pay(&self, bytes: usize, may_sleep: bool, is_wanted: &AtomicBool) {
+    fn pay(&self, bytes: usize, urgency: Urgency, is_wanted: &AtomicBool) {
         self.bytes.add(bytes as u64);
-        if !may_sleep {
-            return;
-        }
-        let (clock, rate) = (&self.node.clock, self.node.settings().log_scrub_max_bytes_per_second.max(1));
-        let until = {
-            let mut paid_at = self.paid_at.lock();
-            // The time of the reads since the last step counts, too.
-            *paid_at = clock.monotonic().saturating_sub(LOOK_AGAIN).max(*paid_at)
-                + Duration::from_secs_f64(bytes as f64 / rate as f64);
-            *paid_at
+        let bytes_per_second = match urgency {
+            Urgency::Scheduled => self.node.settings().log_scrub_max_bytes_per_second,
+            Urgency::Check => self.node.settings().log_repair_max_bytes_per_second,
+            Urgency::Now => return,
         };
+        let clock = &self.node.clock;
+        let until = self.rates[urgency as usize].pay(bytes, bytes_per_second, clock.monotonic());
         while let Some(rest) = until.checked_sub(clock.monotonic()).filter(|_| is_wanted.load(Ordering::Relaxed)) {
             std::thread::sleep(rest.min(LOOK_AGAIN));
         }

@@ -60,7 +60,7 @@ impl Record {
         match (verdict, urgency) {
             (Verdict::NotSeen, Urgency::Scheduled) => self.due = Some(now.saturating_add(interval_ms / RETRIES)),
             // The attempt may have taken the place of a scheduled one.
-            (Verdict::NotSeen, Urgency::Now) => self.due = self.due.or(Some(now.saturating_add(interval_ms / RETRIES))),
+            (Verdict::NotSeen, _) => self.due = self.due.or(Some(now.saturating_add(interval_ms / RETRIES))),
             _ => (self.due, self.resume_at) = (None, 0),
         }
     }
@@ -124,7 +124,7 @@ impl Scrubber {
             records.entry((Uuid::from_u64_pair(topic.0, topic.1), index)).or_insert(record);
         }
         drop(records);
-        self.damage().repairs.lock().extend(note.repairs);
+        self.host().integrity.repairs.lock().extend(note.repairs);
         *self.noted.lock() = hash(&self.note_text());
     }
 
@@ -163,7 +163,7 @@ impl Scrubber {
                 .iter()
                 .map(|((topic_id, index), record)| (topic_id.as_u64_pair(), *index, record.clone()))
                 .collect(),
-            repairs: self.damage().repairs.lock().iter().cloned().collect(),
+            repairs: self.host().integrity.repairs.lock().iter().cloned().collect(),
         };
         serde_json::to_string(&note).unwrap_or_default()
     }

@@ -1,25 +1,31 @@
 //! What the parts of scrubbing share, and what it reports.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_metrics::Rates;
 use milena_metrics::verification::{ScrubbedPartition, Scrubbing, Trouble, Verification};
-use milena_protocol::Offset;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use super::api::{self, Ask, Record, Reply, Request};
 use super::jobs::Jobs;
 use super::reading::Reading;
+use super::repair::Repairs;
 use crate::brokers::{Brokers, REPLICA_CHECK};
 use crate::node::ReplicaNode;
-use crate::replica::damage::Damage;
+use crate::replica::host::Host;
 use crate::store_access::Place;
 
 pub(super) const TARGET: &str = "kafka.log.LogScrubber";
 
-/// Compares and heals the replicas of one broker.
+/// The shortest and the longest time between two attempts to store the integrity of the replicas.
+const STORE_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
+
+/// Compares and repairs the replicas of one broker.
 pub struct Scrubber {
     pub(crate) node: Arc<ReplicaNode>,
     brokers: Arc<Brokers>,
@@ -31,12 +37,9 @@ pub struct Scrubber {
     pub(super) records: Mutex<BTreeMap<Place, Record>>,
     /// The hash of the note as it was last read or written.
     pub(super) noted: Mutex<u64>,
-    /// Held while a replica heals. A broker heals one at a time.
-    pub(super) healing: tokio::sync::Mutex<()>,
-    /// The replica that heals.
-    pub(super) healed: Mutex<Option<Place>>,
-    /// Where the lost oldest records of a log end that no replica has given back. A broker that has left may still have them.
-    pub(super) given_up: Mutex<BTreeMap<Place, Offset>>,
+    pub(super) repairs: Repairs,
+    /// The old logs whose check has not succeeded yet.
+    pub(super) unverified: Mutex<BTreeMap<PathBuf, Trouble>>,
     pub(super) stopping: watch::Sender<bool>,
 }
 
@@ -51,15 +54,28 @@ impl Scrubber {
             verifications: Jobs::new(),
             records: Mutex::default(),
             noted: Mutex::default(),
-            healing: tokio::sync::Mutex::default(),
-            healed: Mutex::default(),
-            given_up: Mutex::default(),
+            repairs: Repairs::default(),
+            unverified: Mutex::default(),
             stopping: watch::Sender::new(false),
         })
     }
 
-    pub(super) fn damage(&self) -> &Damage {
-        &self.node.replicas.host().damage
+    pub(super) fn host(&self) -> &Host {
+        self.node.replicas.host()
+    }
+
+    /// Stores the integrity of the replicas when it changes. Runs for ever.
+    pub(super) async fn keep_integrity(&self) {
+        loop {
+            _ = timeout(STORE_PAUSES[1], self.host().integrity.is_unsaved.notified()).await;
+            let is_stored = self.store_integrity().await;
+            sleep(STORE_PAUSES[usize::from(!is_stored)]).await;
+        }
+    }
+
+    pub(super) async fn store_integrity(&self) -> bool {
+        let replicas = Arc::clone(&self.node.replicas);
+        crate::env::spawn_blocking(move || replicas.store_integrity()).await.unwrap_or(false)
     }
 
     pub(super) fn is_enabled(&self) -> bool {
@@ -81,7 +97,7 @@ impl Scrubber {
 
     /// The bytes that it has read, and the number of repairs.
     pub fn counts(&self) -> (Rates, Rates) {
-        (self.reading.bytes.rates(), self.damage().repair_count.rates())
+        (self.reading.bytes.rates(), self.host().integrity.repair_count.rates())
     }
 
     /// The comparisons of the partitions that this broker leads, and the damage and the repairs of all its replicas.
@@ -97,10 +113,11 @@ impl Scrubber {
             Some(ScrubbedPartition { topic, partition, verified_ms, verdict, finding })
         };
         let partitions = self.records.lock().iter().filter_map(scrubbed).collect();
-        let damaged = self.damage().all().into_iter().filter_map(|(place, damaged)| {
+        let damaged = self.host().integrity.all().into_iter().filter_map(|(place, findings)| {
             image.topics.partition_by_id(place.0, place.1).filter(|it| it.replicas.contains(&self.node.id))?;
-            let ((topic, partition), reason) = (named(place)?, damaged.reason()?);
-            let obstacle = damaged.obstacle.as_ref().map(|obstacle| format!("; it cannot heal, because {obstacle}"));
+            let ((topic, partition), reason) = (named(place)?, findings.integrity.reason()?);
+            let obstacle =
+                findings.obstacle.as_ref().map(|obstacle| format!("; it cannot be repaired yet, because {obstacle}"));
             Some(Trouble { topic, partition, reason: format!("{reason}{}", obstacle.unwrap_or_default()) })
         });
         Scrubbing {
@@ -113,7 +130,8 @@ impl Scrubber {
                 .iter()
                 .flat_map(crate::replica::directories::Directory::kept)
                 .collect(),
-            repairs: self.damage().repairs.lock().iter().cloned().collect(),
+            unverified: self.unverified.lock().values().cloned().collect(),
+            repairs: self.host().integrity.repairs.lock().iter().cloned().collect(),
         }
     }
 }

@@ -1,11 +1,15 @@
 //! What a replica does for another broker, and for its own leader.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use milena_protocol::Offset;
+use milena_metadata::integrity::cover;
+use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::LogReader;
-use milena_storage::scrub::{Piece, Question, Wanted};
+use milena_storage::scrub::{Damage, Piece, Question, Wanted};
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::api::{self, Answer, Ask, Job, Reply, Request, Status, Urgency};
@@ -14,13 +18,16 @@ use crate::replica::partition::Partition;
 use crate::store_access::Place;
 
 /// The batches in one answer, unless its only batch is larger.
-const PIECE_BYTES: usize = 4 << 20;
+pub(super) const PIECE_BYTES: usize = 4 << 20;
+/// How long a hold waits for the cleaner to leave the log, and how often it looks.
+const CLEANER_TIMEOUT: Duration = Duration::from_secs(10);
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// A replica that can be read, whether its log is open or not.
 struct Readable {
     reader: Arc<LogReader>,
     high_watermark: Offset,
-    log_dir: usize,
+    leads_in: Option<LeaderEpoch>,
 }
 
 impl Scrubber {
@@ -45,7 +52,7 @@ impl Scrubber {
         reply.map_err(|reason| format!("broker {broker}: {reason}"))
     }
 
-    /// Has a broker do a job, however long that takes. Cancel-safe: a digest stops, and healing goes on.
+    /// Has a broker do a job, however long that takes. Cancel-safe: a digest stops, and a repair goes on.
     pub(super) async fn run_job(self: &Arc<Self>, broker: i32, place: Place, job: Job) -> Reply {
         let ask = Ask::Job(rand::random(), job);
         loop {
@@ -57,17 +64,32 @@ impl Scrubber {
     }
 
     async fn answer(self: &Arc<Self>, place: Place, ask: Ask) -> Reply {
-        if !self.is_enabled() {
-            return Err("milena.version is below 5".to_owned());
-        }
+        let (holds, done) = (&self.host().holds, || Answer::Done(Vec::new()));
         match ask {
+            Ask::Piece(_) | Ask::Note(_) | Ask::Job(..) if !self.is_enabled() => {
+                Err("milena.version is below 5".to_owned())
+            }
             Ask::Status => self.status(place).await.map(Answer::Status),
             Ask::Piece(wanted) => self.piece(place, wanted).await.map(Answer::Piece),
             Ask::Note(record) => {
                 self.hosted(place)?;
                 self.records.lock().insert(place, record);
-                Ok(Answer::Done(Vec::new()))
+                Ok(done())
             }
+            Ask::Differs(differs) => {
+                self.hosted(place)?;
+                self.host().change_findings(place, |it| it.integrity.on_comparison(differs));
+                self.store_integrity().await;
+                Ok(done())
+            }
+            Ask::Hold(id) => self.hold(place, id).await.map(|()| done()),
+            Ask::Renew(id) => self.held(place, id).map(|_| done()),
+            Ask::Release(id) => {
+                holds.end((place, id));
+                Ok(done())
+            }
+            Ask::Start(id) => self.start_of_copy(place, id).await,
+            Ask::Copy(id, offsets, bytes) => self.copy(place, id, offsets, bytes).await.map(Answer::Piece),
             Ask::Job(id, job) => {
                 let outcome = self.jobs.wait(id, Box::pin(Arc::clone(self).work(place, job))).await;
                 outcome.map_err(|busy| busy.to_string())?.unwrap_or(Ok(Answer::Running))
@@ -78,7 +100,7 @@ impl Scrubber {
     async fn work(self: Arc<Self>, place: Place, job: Job) -> Reply {
         match job {
             Job::Digest(question, urgency) => self.digest(place, question, urgency).await,
-            mending => self.heal_apart(place, mending).await.map(Answer::Done).map_err(|obstacle| obstacle.reason),
+            repair => self.repair_apart(place, repair).await.map(Answer::Done).map_err(|obstacle| obstacle.reason),
         }
     }
 
@@ -87,11 +109,11 @@ impl Scrubber {
     }
 
     async fn readable(&self, place: Place) -> Result<Readable, String> {
-        if let Some((log_dir, _)) = self.damage().get(place).and_then(|damaged| damaged.refusal) {
+        if let Some(log_dir) = self.host().integrity.get(place).refused_in {
             let replicas = Arc::clone(&self.node.replicas);
             let read = crate::env::spawn_blocking(move || replicas.read_refused(place, log_dir)).await;
             let (reader, _) = read.map_err(|error| error.to_string())??;
-            return Ok(Readable { reader: Arc::new(reader), high_watermark: 0, log_dir });
+            return Ok(Readable { reader: Arc::new(reader), high_watermark: 0, leads_in: None });
         }
         let partition = self.hosted(place)?;
         if partition.progress().hangs() {
@@ -100,24 +122,80 @@ impl Scrubber {
         Ok(Readable {
             reader: partition.shared_reader(),
             high_watermark: partition.high_watermark(),
-            log_dir: partition.log_dir(),
+            leads_in: partition.leader_epoch(),
         })
     }
 
     async fn status(&self, place: Place) -> Result<Status, String> {
-        let Readable { reader, high_watermark, log_dir } = self.readable(place).await?;
+        let Readable { reader, high_watermark, leads_in } = self.readable(place).await?;
+        // A loss is recorded before the log start moves, so it is read afterwards.
+        let (log_start_offset, deleted_end) = (reader.log_start_offset(), reader.deleted_end());
+        let (integrity, image) = (self.host().integrity.get(place).integrity, self.host().newest_image());
+        let registration = image.topics.partition_by_id(place.0, place.1).ok_or("its topic is deleted")?;
+        let lost = cover(&registration.integrity.lost, &integrity.given_up);
+        // A new replica may have a log from an earlier assignment.
+        let is_settled = !registration.is_newcomer(self.node.id);
         Ok(Status {
-            log_start_offset: reader.log_start_offset(),
-            lost_from: reader.lost_from(),
-            given_up_end: self.given_up.lock().get(&place).copied().unwrap_or(0),
+            log_start_offset,
+            lost_from: Some(deleted_end).filter(|end| *end < log_start_offset),
+            given_up_start: lost.start,
+            given_up_end: lost.end,
             log_end_offset: reader.log_end_offset(),
             high_watermark,
             last_stable_offset: reader.last_stable_offset(high_watermark),
             first_dirty_offset: reader.first_dirty_offset(),
             is_compacted: reader.is_compacted(),
-            is_healing: *self.healed.lock() == Some(place),
-            is_source: !self.node.replicas.is_doubted(place, log_dir),
+            is_healing: self.repairs.copying.is_taken(place),
+            is_source: is_settled && integrity.may_give_range(),
+            may_give_log: is_settled && integrity.may_give_log(),
+            leads_in,
+            size_in_bytes: reader.size_in_bytes(),
         })
+    }
+
+    async fn hold(&self, place: Place, id: u64) -> Result<(), String> {
+        let host = self.host();
+        host.holds.begin((place, id), &self.hosted(place)?.shared_reader(), host.monotonic());
+        let is_free = async {
+            while host.rewriting.is_taken(place) {
+                sleep(LOOK_AGAIN).await;
+            }
+        };
+        timeout(CLEANER_TIMEOUT, is_free).await.map_err(|_| {
+            host.holds.end((place, id));
+            "its cleaner does not stop".to_owned()
+        })
+    }
+
+    fn held(&self, place: Place, id: u64) -> Result<Arc<LogReader>, String> {
+        self.hosted(place)?;
+        self.host()
+            .holds
+            .renew((place, id), self.host().monotonic())
+            .ok_or_else(|| "its log has changed meanwhile".to_owned())
+    }
+
+    async fn start_of_copy(&self, place: Place, id: u64) -> Reply {
+        let reader = self.held(place, id)?;
+        let start = self.reading.run(Urgency::Now, move |_| {
+            let start = reader.first_base_offset();
+            Ok(Answer::Start(start, reader.producers_at(start)?))
+        });
+        start.await.map_err(|error| error.to_string())
+    }
+
+    async fn copy(&self, place: Place, id: u64, offsets: Range<Offset>, bytes: usize) -> Result<Piece, String> {
+        let (reader, start) = (self.held(place, id)?, offsets.start);
+        let wanted = Wanted { offsets, witnesses: Vec::new(), is_forced: true };
+        let piece = self.reading.run(Urgency::Now, move |pace| reader.piece(&wanted, 0, bytes.min(PIECE_BYTES), pace));
+        let piece = piece.await.map_err(|error| error.to_string())?;
+
+        self.held(place, id)?;
+        if piece.end_offset <= start {
+            self.host().change_findings(place, |findings| findings.suspects.insert(start));
+            return Err(format!("it cannot read offset {start}"));
+        }
+        Ok(piece)
     }
 
     async fn piece(&self, place: Place, wanted: Wanted) -> Result<Piece, String> {
@@ -152,9 +230,21 @@ impl Scrubber {
         // The files of a deleted topic are missing, too.
         self.hosted(place)?;
 
-        for reason in self.damage().on_scrub(place, &offsets, &digest.damage) {
-            tracing::error!(target: TARGET, "A scrub has found damage in {}: {reason}", partition.topic_partition);
-        }
+        self.on_scrub(&partition, &offsets, &digest.damage);
         Ok(Answer::Digest(digest))
+    }
+
+    /// The segments that begin in `offsets` were read from the device, and these are corrupt.
+    pub(super) fn on_scrub(&self, partition: &Partition, offsets: &Range<Offset>, found: &[Damage]) {
+        self.host().change_findings(partition.place(), |findings| {
+            // A read takes its bytes from the page cache, which may be corrupt while the device is sound.
+            let is_confirmed = |base_offset: Offset| found.iter().any(|it| it.base_offset == base_offset);
+            findings.integrity.corrupt.retain(|it, _| findings.is_offline || !offsets.contains(it) || is_confirmed(*it));
+            for Damage { base_offset, reason } in found {
+                if findings.add_corrupt(*base_offset, reason.clone()) {
+                    tracing::error!(target: TARGET, "A scrub has found damage in {}: {reason}", partition.topic_partition);
+                }
+            }
+        });
     }
 }

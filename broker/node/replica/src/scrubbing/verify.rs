@@ -1,18 +1,22 @@
-//! A leader's pass over a partition: it compares the in-sync replicas, lets them heal, and checks the tier.
+//! A leader's pass over a partition: it compares the in-sync replicas, has them repaired, and checks the tier.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use kafka_protocol::ResponseError;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metrics::verification::{Request, Verdict, Verification};
 use milena_protocol::Offset;
+use uuid::Uuid;
 
 use super::api::{Answer, Ask, Job, Record, Urgency};
 use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects;
 use super::scrubber::{Scrubber, TARGET};
 use crate::replica::partition::{Partition, PartitionError};
+use crate::store_access::Place;
 
 /// A scheduled scrub notes its progress after about this many seconds of reading.
 const WINDOW_SECONDS: u64 = 600;
@@ -33,6 +37,10 @@ struct Pass<'a> {
     urgency: Urgency,
     /// Whether the operator has chosen the first of `brokers`.
     is_first_preferred: bool,
+    /// The replicas that differ from the first one, or have a gap that it lacks.
+    differing: BTreeSet<i32>,
+    /// Why the preferred replica has given nothing up. It matters only if the replicas do not end equal.
+    refusal: Option<String>,
     verification: Verification,
 }
 
@@ -51,15 +59,40 @@ impl Scrubber {
         }
         let topic_id = self.node.image().topics.by_name(&request.topic).map(|topic| topic.id);
         let partition = topic_id.and_then(|topic_id| self.node.replicas.get(topic_id, request.partition).ok());
-        let Some(partition) = partition.filter(|partition| partition.leader_epoch().is_some()) else {
-            return Err((ResponseError::NotLeaderOrFollower, format!("broker {} does not lead it", self.node.id)));
-        };
         let (this, prefer) = (Arc::clone(self), request.prefer);
-        let work = Box::pin(async move { this.verify(&partition, Urgency::Now, prefer).await });
+        let is_leaderless = |topic_id: &Uuid| {
+            self.node.image().topics.partition_by_id(*topic_id, request.partition).is_some_and(|it| !it.has_leader())
+        };
+        let work = if let Some(partition) = partition.filter(|partition| partition.leader_epoch().is_some()) {
+            async move { this.verify(&partition, Urgency::Now, prefer).await }.boxed()
+        } else if let Some(topic_id) = topic_id.filter(is_leaderless).filter(|_| prefer == Some(self.node.id)) {
+            this.give_up_without_leader((topic_id, request.partition)).boxed()
+        } else {
+            let ended = self.verifications.wait_if_begun(request.id).await;
+            return ended.ok_or_else(|| {
+                (ResponseError::NotLeaderOrFollower, format!("broker {} does not lead it", self.node.id))
+            });
+        };
         self.verifications
             .wait(request.id, work)
             .await
             .map_err(|busy| (ResponseError::RequestTimedOut, busy.to_string()))
+    }
+
+    /// The operator prefers this replica of a partition without a leader, so it gives up the records that it lacks.
+    async fn give_up_without_leader(self: Arc<Self>, place: Place) -> Verification {
+        let (repairs, finding) = match self.repair_apart(place, Job::GiveUp).await {
+            Ok(repairs) => (repairs, "It has no leader".to_owned()),
+            Err(failure) => {
+                (Vec::new(), format!("It has no leader. Broker {} gives nothing up: {}", self.node.id, failure.reason))
+            }
+        };
+        Verification {
+            verdict: Verdict::NotSeen,
+            findings: vec![finding],
+            has_new_leader: !repairs.is_empty(),
+            repairs,
+        }
     }
 
     /// Verifies a partition that this broker leads, and has all replicas remember the outcome. Cancel-safe.
@@ -70,22 +103,27 @@ impl Scrubber {
         prefer: Option<i32>,
     ) -> Verification {
         let (leader_epoch, mut pass) = (partition.leader_epoch(), Pass::new(self, partition, urgency, prefer));
+        if let Some(broker) = prefer {
+            pass.prefer(broker).await;
+        }
         pass.heal_heads().await;
         if let Err(reason) = pass.compare_logs().await {
             pass.find(Verdict::NotSeen, format!("The replicas were not compared to the end: {reason}"));
         }
         pass.check_starts().await;
         pass.check_tier().await;
-
-        let mut verification = pass.verification;
-        if partition.leader_epoch() != leader_epoch && verification.verdict != Verdict::Equal {
-            // An unclean election changes committed records.
-            (verification.verdict, verification.findings) =
-                (Verdict::NotSeen, vec!["The leader has changed".to_owned()]);
-        } else {
-            self.conclude(partition, &verification, urgency, &pass.brokers).await;
+        if let Some(refusal) = pass.refusal.take().filter(|_| pass.verification.verdict != Verdict::Equal) {
+            pass.find(Verdict::NotSeen, refusal);
         }
-        verification
+
+        if partition.leader_epoch() != leader_epoch && pass.verification.verdict != Verdict::Equal {
+            // An unclean election changes committed records.
+            let findings = vec!["The leader has changed".to_owned()];
+            return Verification { verdict: Verdict::NotSeen, findings, has_new_leader: true, ..pass.verification };
+        }
+        pass.mark_replicas().await;
+        self.conclude(partition, &pass.verification, urgency, &pass.brokers).await;
+        pass.verification
     }
 
     /// Fills the gaps of a leader at these offsets. It succeeds if no other replica has more records there.
@@ -154,8 +192,16 @@ impl<'a> Pass<'a> {
         let first = prefer.filter(|broker| brokers.contains(broker));
         brokers.sort_by_key(|broker| (*broker != first.unwrap_or(scrubber.node.id), *broker));
         let verification = Verification { verdict: Verdict::Equal, ..Verification::default() };
-        let mut pass =
-            Self { scrubber, partition, brokers, urgency, is_first_preferred: first.is_some(), verification };
+        let mut pass = Self {
+            scrubber,
+            partition,
+            brokers,
+            urgency,
+            is_first_preferred: first.is_some(),
+            differing: BTreeSet::new(),
+            refusal: None,
+            verification,
+        };
 
         for broker in replicas.iter().filter(|broker| !pass.brokers.contains(broker)).collect::<Vec<_>>() {
             pass.find(Verdict::NotSeen, format!("The replica on broker {broker} is not in sync"));
@@ -199,15 +245,10 @@ impl<'a> Pass<'a> {
     async fn compare_window(&mut self, window: &Range<Offset>) -> Result<(), String> {
         let parties: Vec<Party> = self.brokers.iter().copied().map(Party::Replica).collect();
         let (place, is_compacted) = (self.partition.place(), self.partition.config().cleanup_policy.compact);
-        let comparison = Comparison {
-            place,
-            parties: &parties,
-            offsets: window.clone(),
-            is_compacted,
-            skips_replaced: false,
-            urgency: self.urgency,
-        };
+        let comparison =
+            Comparison { place, parties: &parties, offsets: window.clone(), is_compacted, urgency: self.urgency };
         for healings in 0.. {
+            let mut differing = Vec::new();
             let (verdict, mut findings, jobs) = match self.scrubber.compare(&comparison).await? {
                 Outcome::Equal => break,
                 Outcome::Damaged(damage) => {
@@ -221,10 +262,16 @@ impl<'a> Pass<'a> {
                     (Verdict::Damaged, findings, jobs)
                 }
                 Outcome::Different(difference) => {
-                    (Verdict::Different, self.describe(&difference), self.cures(difference, window))
+                    differing = self.differing_in(&difference);
+                    if self.is_first_preferred {
+                        // A leader among them gives way before its records change.
+                        self.mark(&differing, true).await;
+                    }
+                    (Verdict::Different, self.describe(&difference), self.cures(difference))
                 }
             };
             if healings == HEALINGS_MAX || !self.heal(jobs, &mut findings).await {
+                self.differing.extend(differing);
                 for finding in findings {
                     self.find(verdict, finding);
                 }
@@ -232,6 +279,42 @@ impl<'a> Pass<'a> {
             }
         }
         Ok(())
+    }
+
+    /// A gap shows which replica is wrong. Otherwise the first one is the measure.
+    fn differing_in(&self, Difference { ranges, gaps, .. }: &Difference) -> Vec<i32> {
+        let has_gaps = !self.is_first_preferred && gaps.iter().any(|gaps| !gaps.is_empty());
+        let differs = |index: &usize| if has_gaps { !gaps[*index].is_empty() } else { !ranges[*index].is_empty() };
+        (0..self.brokers.len()).filter(differs).map(|index| self.brokers[index]).collect()
+    }
+
+    /// Lets the replicas remember whether they differ. A leader that differs itself is no measure for the others.
+    async fn mark_replicas(&self) {
+        let Verification { verdict, .. } = self.verification;
+        let is_measure = self.scrubber.host().integrity.of(self.partition.place(), |it| it.difference.is_none());
+        if verdict == Verdict::Equal {
+            self.mark(&self.brokers, false).await;
+        } else if is_measure && !self.is_first_preferred {
+            self.mark(&self.differing.iter().copied().collect::<Vec<_>>(), true).await;
+        }
+    }
+
+    async fn mark(&self, brokers: &[i32], differs: bool) {
+        for broker in brokers {
+            _ = self.scrubber.ask(*broker, self.partition.place(), Ask::Differs(differs)).await;
+        }
+    }
+
+    /// The operator's choice is right, and gives up the records that no complete replica has.
+    async fn prefer(&mut self, broker: i32) {
+        if self.is_first_preferred {
+            self.mark(&[broker], false).await;
+        }
+        match self.scrubber.run_job(broker, self.partition.place(), Job::GiveUp).await {
+            Ok(Answer::Done(repairs)) => self.verification.repairs.extend(repairs),
+            Err(reason) => self.refusal = Some(format!("Nothing was given up on {reason}")),
+            Ok(_) => {}
+        }
     }
 
     fn describe(&self, Difference { ranges, is_of_keys, .. }: &Difference) -> Vec<String> {
@@ -246,7 +329,7 @@ impl<'a> Pass<'a> {
     }
 
     /// A gap is a replica's own evidence. Any other difference needs the operator's choice.
-    fn cures(&self, Difference { ranges, gaps, is_of_keys }: Difference, window: &Range<Offset>) -> Vec<(i32, Job)> {
+    fn cures(&self, Difference { ranges, gaps, .. }: Difference) -> Vec<(i32, Job)> {
         let brokers = self.brokers.iter().copied();
         if !self.is_first_preferred {
             return brokers
@@ -255,19 +338,8 @@ impl<'a> Pass<'a> {
                 .map(|(id, gaps)| (id, Job::Fill(gaps)))
                 .collect();
         }
-        // A key differs where its value is, and the cause may be a missing tombstone anywhere after it.
-        let widen = |ranges: Vec<Range<Offset>>| {
-            let start = ranges.first()?.start;
-            Some(if is_of_keys {
-                std::iter::once(start..window.end.max(self.partition.high_watermark())).collect()
-            } else {
-                ranges
-            })
-        };
-        brokers
-            .zip(ranges)
-            .filter_map(|(id, ranges)| Some((id, Job::Replace(self.brokers[0], widen(ranges)?))))
-            .collect()
+        let differing = brokers.zip(ranges).filter(|(_, ranges)| !ranges.is_empty());
+        differing.map(|(id, ranges)| (id, Job::Replace(self.brokers[0], ranges))).collect()
     }
 
     /// Runs the jobs one after the other. Returns whether a replica may have changed, so that another look is worth it.
@@ -282,7 +354,7 @@ impl<'a> Pass<'a> {
                     self.verification.repairs.extend(repairs.into_iter().take(FINDINGS_MAX));
                 }
                 Ok(_) => {}
-                Err(reason) => findings.push(format!("Healing is not possible on {reason}")),
+                Err(reason) => findings.push(format!("The repair is not possible on {reason}")),
             }
         }
         has_changed
@@ -294,13 +366,17 @@ impl<'a> Pass<'a> {
             let status = self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await;
             if status.is_ok_and(|status| status.lost_from.is_some()) {
                 let mut findings = Vec::new();
-                let is_preferred = self.is_first_preferred && broker == self.brokers[0];
-                self.heal(vec![(broker, if is_preferred { Job::GiveUpHead } else { Job::Heal })], &mut findings).await;
+                self.heal(vec![(broker, Job::Heal)], &mut findings).await;
+                let way_out = format!(". To give them up, verify the partition with --prefer {broker}");
+                let way_out = if self.partition.leader_epoch().is_some() && broker == self.scrubber.node.id {
+                    &*way_out
+                } else {
+                    ""
+                };
                 for finding in findings {
-                    let way_out = format!("To give them up, verify the partition with --prefer {broker}");
                     self.find(
                         Verdict::Damaged,
-                        format!("Broker {broker} has lost its oldest segments. {finding}. {way_out}"),
+                        format!("Broker {broker} has lost its oldest segments. {finding}{way_out}"),
                     );
                 }
             }

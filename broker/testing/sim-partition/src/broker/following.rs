@@ -55,7 +55,7 @@ impl Process {
         let opened = self.run(world, |core, log, context| {
             let reader = log.reader();
             let row = FetchRow::new(fetch.position(), answer, &bytes);
-            core.on_fetch_answer(row, |epoch| reader.end_offset_for_epoch(epoch), context)
+            core.on_fetch_answer(row, false, |epoch| reader.end_offset_for_epoch(epoch), context)
         });
         let Some((action, bytes)) = opened else { return };
         if world.profile.is_tiered && self.restarts_from_tier(action, contents, world) {

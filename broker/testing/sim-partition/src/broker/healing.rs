@@ -24,6 +24,10 @@ impl Broker {
     pub(crate) fn damage_and_heal(&mut self, sources: &[Source], world: &mut World) -> Result<(), String> {
         let Some(process) = self.process.as_mut().filter(|process| process.is_replica) else { return Ok(()) };
         let (reader, dir) = (process.log.reader(), process.log.dir());
+        // The simulator of whole nodes rebuilds compacted logs.
+        if world.cleanup_policy.compact {
+            return Ok(());
+        }
         let base_offsets: Vec<Offset> = (self.disk.files().into_keys())
             .filter_map(|path| path.strip_prefix(&dir).ok()?.to_str()?.strip_suffix(".log")?.parse().ok())
             .collect();
@@ -32,7 +36,6 @@ impl Broker {
         let Some(&&[base_offset, end]) = closed.choose(&mut world.random) else { return Ok(()) };
         let path = dir.join(format!("{base_offset:020}.log"));
         let sound = self.disk.bytes(&path).expect("it is listed");
-        // A compacted log has no evidence of a hole.
         let is_copied =
             |(source, high_watermark): &Source| source.log_start_offset() <= base_offset && end <= *high_watermark;
         let Some(damaged) = damage(&sound, !world.profile.ages && sources.iter().any(is_copied), world) else {
@@ -51,8 +54,6 @@ impl Broker {
                 self.disk.set_bytes(&path, &sound);
                 return Ok(());
             };
-            process.log.mark_dirty(base_offset);
-            process.write_cleaner_checkpoint();
             match process.log.mend(&mut mending).expect("the disk is sound") {
                 Replacement::Done(deletion) => deletion.execute(&self.disk).expect("the disk is sound"),
                 Replacement::Outdated => unreachable!("nothing happens during a mending"),

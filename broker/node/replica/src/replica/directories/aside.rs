@@ -8,6 +8,7 @@ use milena_metadata::MetadataImage;
 use milena_metrics::verification::Trouble;
 use milena_protocol::{Offset, TopicPartition};
 use milena_storage::error::DiskError;
+use milena_storage::log_dir::PartitionDir;
 use milena_storage::{LogDir, StorageError, aside};
 use uuid::Uuid;
 
@@ -19,7 +20,7 @@ impl Directory {
         *self.aside.lock()
     }
 
-    /// The logs that a reassignment has not deleted, as last counted.
+    /// The logs that a reassignment or a rebuild has quarantined, as last counted.
     pub(crate) fn kept(&self) -> Vec<Trouble> {
         self.kept.lock().clone()
     }
@@ -78,6 +79,11 @@ impl Directories {
             tracing::error!(target: "kafka.log.LogManager", "cannot rename the log of {partition}: {error}");
         };
         renamed.inspect_err(log).ok()
+    }
+
+    /// Whether a `-stray` directory was quarantined after a rebuild or a reassignment.
+    pub(in crate::replica) fn was_replaced(&self, log_dir: usize, stray: &PartitionDir) -> bool {
+        self.with(log_dir, |dir| aside::has_reason(&**dir.disk(), &stray.path)) == Some(true)
     }
 
     /// Renames a log that a reassignment must not delete to `-stray`, and notes the reason there.

@@ -36,9 +36,12 @@ impl Directories {
                 Some(partition.recovery_point())
             });
 
-        let log_starts = self.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
-            Some(partition.reader().deleted_end()).filter(|offset| *offset > 0)
-        });
+        let log_starts = self.write_checkpoint(
+            log_dir,
+            OffsetCheckpoint::LogStartOffset,
+            partitions,
+            Partition::start_to_checkpoint,
+        );
         let cleaned = self.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, partitions, |partition| {
             partition.reader().first_dirty_offset()
         });

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use milena_protocol::{Offset, TopicPartition};
 use milena_storage::disk::Open;
-use milena_storage::log_dir::OffsetCheckpoint;
+use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
 use milena_storage::scrub::ClosedLog;
-use milena_storage::{LogDir, LogReader};
+use milena_storage::{LogDir, LogReader, OpenLog};
 
 use super::Directories;
 
@@ -30,15 +30,27 @@ impl Directories {
             log_start_offset: checkpointed(OffsetCheckpoint::LogStartOffset).unwrap_or(0),
             log_end_offset: None,
             is_compacted: is_compacted || cleaned.is_some(),
-            keys_end: cleaned.unwrap_or(0),
+            first_dirty_offset: cleaned,
             stop_offset,
         };
         self.read_closed(log_dir, &log)
     }
 
-    /// See [`LogDir::mark_dirty`].
-    pub(crate) fn mark_dirty(&self, log_dir: usize, name: &TopicPartition, offset: Offset) {
-        self.with(log_dir, |dir| dir.mark_dirty(name, offset));
+    /// See [`LogDir::to_open`].
+    pub(in crate::replica) fn to_open(&self, log_dir: usize, load: LoadLog) -> Option<OpenLog> {
+        self.with(log_dir, |dir| dir.to_open(load))
+    }
+
+    /// See [`LogDir::prepare_rebuild`].
+    pub(in crate::replica) fn prepare_rebuild(
+        &self,
+        log_dir: usize,
+        name: &TopicPartition,
+        copy: &LogReader,
+        high_watermark: Offset,
+    ) {
+        let offsets = copy.deleted_end()..copy.log_end_offset();
+        self.with(log_dir, |dir| dir.prepare_rebuild(name, &offsets, high_watermark));
     }
 
     /// Creates an empty file in a directory of a log dir, durably. Returns whether that has worked.

@@ -28,13 +28,13 @@ impl Partition {
     /// The log holds other bytes than were written. It is neither read nor written until it is healed.
     pub fn on_damage(&self, damage: &CorruptFile) -> PartitionError {
         let (goes_offline, error) = (!self.is_offline(), self.fail_alone(damage));
-        self.host.damage.on_read(self.place(), damage, goes_offline);
+        self.host.on_corrupt_read(self.place(), damage, goes_offline);
         error
     }
 
     /// A bug has shown in the log, its replication, its tier or its coordinator. No record is added or removed any more.
     pub fn on_broken_invariant(&self, broken: &BrokenInvariant) -> PartitionError {
-        self.host.damage.change(self.place(), |damaged| damaged.is_offline = false);
+        self.host.change_findings(self.place(), |findings| findings.is_offline = false);
         self.fail_alone(broken)
     }
 

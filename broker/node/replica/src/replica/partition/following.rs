@@ -1,5 +1,7 @@
 //! What a follower of a partition asks its leader for, and what an answer does to its log.
 
+use std::sync::atomic::Ordering;
+
 use milena_partition_core::{FetchAnswer, FetchPosition, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::{AppendError, Log, Replicated, StorageError};
@@ -27,10 +29,10 @@ pub enum LeadersAnswer<'a> {
 }
 
 impl Partition {
-    /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, or has
-    /// a log dir that hangs.
+    /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, waits
+    /// for a rebuild, or has a log dir that hangs.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
-        if self.progress().hangs() {
+        if self.progress().hangs() || self.repair_state.is_paused.load(Ordering::SeqCst) || !self.may_replicate() {
             return None;
         }
         self.host.with_context(|context| self.core.lock().next_fetch(context))
@@ -39,11 +41,6 @@ impl Partition {
     /// Whether the leader has committed records that this follower lacks, or has not answered yet.
     pub fn lags(&self) -> bool {
         self.core.lock().lags()
-    }
-
-    /// See [`milena_partition_core::PartitionCore::doubt`].
-    pub(in crate::replica) fn doubt(&self) {
-        self.core.lock().doubt();
     }
 
     /// How many committed records this follower lacks.
@@ -60,8 +57,6 @@ impl Partition {
     /// `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer was of no use, and the next fetch would
     /// get it again.
     ///
-    /// A replica that `may_lead_uncleanly` never empties its log to get older values back: it could be elected with half a copy.
-    ///
     /// # Errors
     /// Nothing was appended: the records are damaged, or the disk refuses them.
     pub async fn on_fetch_answer(
@@ -70,7 +65,6 @@ impl Partition {
         answer: LeadersAnswer<'_>,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
-        may_lead_uncleanly: impl Fn() -> bool,
     ) -> Result<bool, AppendFailure> {
         let mut holds_start = false;
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
@@ -99,11 +93,11 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
-        let mut opened = None;
+        let (mut opened, is_stale) = (None, self.host.integrity.of(self.place(), |it| it.stale.is_some()));
         self.decide(&mut log, |core, context| {
             let epoch_end = |epoch| self.reader.end_offset_for_epoch(epoch);
             let effects;
-            (opened, effects) = core.on_fetch_answer(row, epoch_end, context);
+            (opened, effects) = core.on_fetch_answer(row, is_stale, epoch_end, context);
             effects
         });
         let Some((action, batches)) = opened else { return Ok(true) };
@@ -124,10 +118,9 @@ impl Partition {
             FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
             FollowerAction::TruncateTo(offset)
-                if self.may_lack_keys_below(&log, offset, answer) && !may_lead_uncleanly() =>
+                if self.has_committed_from(&log, offset) && self.diverge_if_compacted(&log) =>
             {
-                let set_aside = |log: &mut Log| self.set_all_aside(log, offset, now, write_checkpoints);
-                crate::env::blocking(|| self.lend(&mut log, set_aside))
+                return Ok(true);
             }
             FollowerAction::TruncateTo(offset) => {
                 let end = self.reader.log_end_offset();
@@ -151,22 +144,10 @@ impl Partition {
         Ok(true)
     }
 
-    /// Whether a truncation to `offset` would remove committed records for which compaction has removed older values. The leader
-    /// then has only those older values.
-    ///
-    /// False for a replica that is in sync or eligible: an election counts on its records.
-    fn may_lack_keys_below(&self, log: &Log, offset: Offset, answer: FetchAnswer) -> bool {
-        let is_trusted = || {
-            let image = self.host.newest_image();
-            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
-            registration.is_none_or(|it| it.isr.contains(&self.host.id) || it.elr.contains(&self.host.id))
-        };
+    /// Whether a truncation to `offset` would remove committed records. No ordinary failover asks for that.
+    fn has_committed_from(&self, log: &Log, offset: Offset) -> bool {
         // After a crash, the checkpoint of the high watermark may be older than that of the cleaner.
-        let committed = self.high_watermark().max(log.position().cleaned);
-        // A leader that has copied a compacted log may lack a whole epoch without any loss. Its next epoch then begins later.
-        let leaders_end = if let FetchAnswer::Diverging(epoch) = answer { epoch.end_offset } else { offset };
-        let has_local_records = log.log_start_offset() < log.log_end_offset() && !log.config().remote_storage_enable;
-        has_local_records && offset < self.reader.keys_end() && offset.max(leaders_end) < committed && !is_trusted()
+        log.log_start_offset() < log.log_end_offset() && offset < self.high_watermark().max(log.position().cleaned)
     }
 
     async fn append_checked(

@@ -95,8 +95,7 @@ impl Partition {
     ) -> Result<Fetched, PartitionError> {
         let published = self.published();
         published.check_leader(fetch.leader_epoch)?;
-        // The follower keeps the records that this log has lost.
-        let nothing = || Fetched { log_start_offset: self.reader.deleted_end(), ..self.nothing_fetched(&published) };
+        let nothing = || self.nothing_fetched(&published);
         if max_bytes == 0 && !min_one_batch {
             return Ok(nothing());
         }

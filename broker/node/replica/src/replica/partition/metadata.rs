@@ -108,6 +108,7 @@ impl Partition {
         registration: &PartitionRegistration,
         image: &MetadataImage,
     ) -> Result<(), StorageError> {
+        self.note_election(log, registration);
         if self.is_offline() {
             return Ok(());
         }

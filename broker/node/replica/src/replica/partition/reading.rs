@@ -7,7 +7,7 @@ use milena_partition_core::{ReadPosition, read_position};
 use milena_protocol::file_range::FileRange;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::disk::without_waiting;
-use milena_storage::error::DiskError;
+use milena_storage::error::{DiskError, segment_of};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
@@ -49,7 +49,7 @@ pub struct Fetched {
     pub high_watermark: Offset,
     /// Exclusive end of what is decided.
     pub last_stable_offset: Offset,
-    /// First offset.
+    /// First offset that is not deleted. The reader keeps its copy of lost records from there on.
     pub log_start_offset: Offset,
     /// For readers of committed data: the aborted transactions among the records.
     pub aborted: Option<Vec<AbortedTransaction>>,
@@ -113,7 +113,7 @@ impl Fetched {
         Self {
             high_watermark: published.high_watermark,
             last_stable_offset: bounds.last_stable_offset,
-            log_start_offset: bounds.log_start_offset,
+            log_start_offset: bounds.deleted_end,
             aborted: None,
             is_followed: published.followed_leader().is_some(),
             gap_end: 0,
@@ -183,7 +183,7 @@ impl Partition {
         let (cuts, epoch, start) = (self.reader.cuts(), spec.last_fetched_epoch, spec.fetch_offset);
         let bounds = self.reader.bounds(published.high_watermark, epoch);
         // Out of range, a consumer would skip records that may come back.
-        if start < bounds.log_start_offset && self.reader.lost_from().is_some_and(|from| from <= start) {
+        if (bounds.deleted_end..bounds.log_start_offset).contains(&start) {
             return Err(Refusal::OffsetNotAvailable.into());
         }
         let mut fetched = Fetched::nothing(published, &bounds);
@@ -255,7 +255,8 @@ impl Partition {
             return Refusal::Offline.into();
         }
         if is_gone && !self.is_retired() {
-            self.host.damage.on_missing(self.place(), &error.path);
+            // The usual cause is retention, so the segment is only suspected.
+            self.host.change_findings(self.place(), |findings| findings.suspects.extend(segment_of(&error.path)));
         }
         PartitionError::Storage(StorageError::Disk(error))
     }

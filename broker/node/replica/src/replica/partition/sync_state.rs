@@ -7,8 +7,6 @@ pub(super) struct SyncState {
     is_requested: AtomicBool,
     /// A copy of [`milena_storage::Log::is_marked_synced`] for readers without the append lock.
     pub(super) is_marked: AtomicBool,
-    /// The same of [`milena_storage::Log::was_corrupt`].
-    pub(super) was_corrupt: AtomicBool,
 }
 
 impl SyncState {

@@ -2,10 +2,14 @@
 //!
 //! The committer runs it on a thread of its own: the append lock is held before and after the disk's work, not during it.
 
-use std::sync::Weak;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use milena_integrity::Integrity;
+use milena_metadata::PartitionRegistration;
+use milena_metadata::integrity::common;
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::{Log, LogConfig, MirrorPhase, Reason, StorageError};
 
@@ -35,11 +39,6 @@ impl Partition {
         self.sync_state.is_marked.load(Ordering::Relaxed)
     }
 
-    /// Whether this startup has cut the log at corrupt bytes.
-    pub fn was_corrupt(&self) -> bool {
-        self.sync_state.was_corrupt.load(Ordering::Relaxed)
-    }
-
     /// The next sync writes the mark. An idle partition would have none.
     pub(super) fn request_synced_mark(&self, log: &Log) {
         if self.deserves_synced_mark(log) {
@@ -61,10 +60,8 @@ impl Partition {
     /// Whether the log is older than an election that may have passed it over. Its checkpointed high watermark does not show how much
     /// of it was acknowledged.
     pub(super) fn has_missed_election(&self, log: &Log) -> bool {
-        let image = self.host.newest_image();
-        let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
         let has_records = log.log_start_offset() < log.log_end_offset();
-        has_records && registration.is_some_and(|it| log.position().last_epoch < it.partial_election_epoch)
+        has_records && self.registration().is_some_and(|it| log.position().last_epoch < it.partial_election_epoch)
     }
 
     /// Truncates the log to `offset`, or to the start of the batch that holds it.
@@ -88,51 +85,62 @@ impl Partition {
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         // Replication alone cuts only uncommitted records. Others go after an unclean election or an accident with a disk.
-        let (end, directory) = (log.log_end_offset(), self.directory());
+        let end = log.log_end_offset();
         // The leader of a mirror moves an empty log to the source's start without its followers.
         let is_empty_mirror = log.config().mirror == MirrorPhase::Copying && log.log_start_offset() == end;
-        let is_uncommitted =
-            offset >= self.high_watermark() && !directory.is_doubted() && !self.has_missed_election(log);
+        let is_uncommitted = offset >= self.high_watermark()
+            && !self.host.integrity.of(self.place(), Integrity::has_outdated_high_watermark)
+            && !self.has_missed_election(log);
         if offset >= end || is_empty_mirror || is_uncommitted {
             return self.cut(log, offset, write_checkpoints, |log| {
                 log.truncate_to(offset, now, Reason::Replication).map(drop)
             });
         }
 
-        self.cut(log, offset, write_checkpoints, |log| {
-            log.truncate_keeping(offset, now, Reason::Replication).map(drop)
-        })?;
-        directory.note_aside();
-        tracing::warn!(
-            target: "kafka.log.LogManager",
-            "The leader of {} lacks the offsets {offset} to {}, which may have been acknowledged. They lie aside in {}: see \
-             \"milena storage aside\"",
-            self.topic_partition, end - 1, directory.path.display()
-        );
-        Ok(())
+        self.truncate_keeping(log, offset, now, write_checkpoints)
     }
 
-    /// Empties a compacted log whose leader lacks its records from `offset` on, and keeps its files.
-    pub(super) fn set_all_aside(
+    fn truncate_keeping(
         &self,
         log: &mut Log,
         offset: Offset,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let (end, directory) = (log.log_end_offset(), self.directory());
-        self.cut(log, 0, write_checkpoints, |log| log.set_all_aside(now, Reason::Replication))?;
-        directory.note_aside();
-        tracing::warn!(
-            target: "kafka.log.LogManager",
-            "The leader of {} lacks the offsets {offset} to {}, which may have been acknowledged. The topic is compacted, so this \
-             broker copies the leader's whole log. Its own lies aside in {}: see \"milena storage aside\"",
-            self.topic_partition, end - 1, directory.path.display()
-        );
+        let end = log.log_end_offset();
+        self.cut(log, offset, write_checkpoints, |log| {
+            log.truncate_keeping(offset, now, Reason::Replication).map(drop)
+        })?;
+        self.note_quarantined(offset..end);
         Ok(())
     }
 
-    /// Removes all records; the log starts and ends at `offset` from now on.
+    fn note_quarantined(&self, offsets: Range<Offset>) {
+        self.directory().note_aside();
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "The leader of {} lacks the offsets {} to {}, which may have been acknowledged. They lie aside in {}: see \
+             \"milena storage aside\"",
+            self.topic_partition, offsets.start, offsets.end - 1, self.directory().path.display()
+        );
+    }
+
+    fn registration(&self) -> Option<Arc<PartitionRegistration>> {
+        self.host.newest_image().topics.partition_by_id(self.topic_id, self.topic_partition.partition).cloned()
+    }
+
+    /// Raises the log start to the leader's. Records that the leader has lost, and not deleted, are quarantined.
+    pub(super) fn follow_log_start(&self, log: &mut Log, offset: Offset) -> Result<(), StorageError> {
+        let below = log.log_start_offset()..offset;
+        let lost = self.registration().map_or(0..0, |it| common(&it.integrity.lost, &below));
+        if !lost.is_empty() {
+            log.start_keeping(lost.end, self.host.now(), Reason::Replication)?;
+            self.note_quarantined(lost);
+        }
+        log.increment_log_start_offset(offset, Reason::Replication)
+    }
+
+    /// Removes all records; the log starts and ends at `offset` from now on. They are quarantined if the leader may have lost some.
     pub(super) fn start_at(
         &self,
         log: &mut Log,
@@ -140,6 +148,13 @@ impl Partition {
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
+        let own = log.log_start_offset()..log.log_end_offset();
+        let may_be_last_copy = |it: Arc<PartitionRegistration>| {
+            it.integrity.incomplete.contains(&it.leader) || !common(&it.integrity.lost, &own).is_empty()
+        };
+        if !own.is_empty() && self.registration().is_some_and(may_be_last_copy) {
+            self.truncate_keeping(log, own.start, now, &write_checkpoints)?;
+        }
         let from = offset.min(log.log_start_offset());
         self.cut(log, from, write_checkpoints, |log| log.truncate_fully_and_start_at(offset, now, Reason::Replication))
     }

@@ -36,9 +36,9 @@ impl Partition {
         image.tiers.get(self.topic_id, self.topic_partition.partition)
     }
 
-    /// The first offset of the whole log, as clients see it.
+    /// The first offset of the whole log, as clients see it. Lost records count until they are given up.
     pub fn log_start_offset(&self) -> Offset {
-        self.tier().map_or_else(|| self.reader.log_start_offset(), |tier| tier.start)
+        self.tier().map_or_else(|| self.reader.deleted_end(), |tier| tier.start)
     }
 
     /// The leader epoch of the record at `offset`; -1 if this broker does not know it.
@@ -111,7 +111,7 @@ impl Partition {
     /// The first record of the whole log with `timestamp` or a later one, if it lies below `bound`.
     ///
     /// # Errors
-    /// Those of the store and the disk; `OffsetNotAvailable` if records have left the disk during the search.
+    /// Those of the store and the disk; `OffsetNotAvailable` if records have left the disk during the search, or the record may be lost.
     pub async fn offset_for_timestamp(
         &self,
         timestamp: Timestamp,
@@ -122,7 +122,9 @@ impl Partition {
             return Ok(Some(found).filter(|found| found.offset < bound));
         }
         let found = crate::env::blocking(|| self.read(|reader| reader.offset_for_timestamp(timestamp, bound)))?;
-        if self.reader.log_start_offset() > local_start && self.tier().is_some() {
+        // An earlier record with this time may be among the lost ones.
+        let may_be_lost = self.reader.lost_from().is_some() && found.is_some_and(|it| it.offset <= local_start);
+        if may_be_lost || (self.reader.log_start_offset() > local_start && self.tier().is_some()) {
             return Err(Refusal::OffsetNotAvailable.into());
         }
         Ok(found)

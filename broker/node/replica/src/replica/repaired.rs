@@ -1,10 +1,11 @@
-//! What healing needs of the replicas: which log may be a source, and how a healed one serves again.
+//! What a repair needs of the replicas: the logs that are offline or could not be opened, and how a repaired one serves again.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
 use milena_protocol::{Offset, TopicPartition};
-use milena_storage::{LogConfig, LogReader};
+use milena_storage::{LogConfig, LogReader, OpenLog, Rebuild, StorageError};
 use uuid::Uuid;
 
 use super::Replicas;
@@ -25,12 +26,6 @@ impl Replicas {
     pub(crate) fn hosted(&self, (topic_id, index): Place) -> Option<Arc<Partition>> {
         let partition = self.of_topic(topic_id)?.get(&index).cloned();
         partition.filter(|it| !it.is_retired() && (!it.is_offline() || it.has_failed_alone()))
-    }
-
-    /// Whether this replica may have old records whose tombstones the others have removed.
-    pub(crate) fn is_doubted(&self, (topic_id, index): Place, log_dir: usize) -> bool {
-        let is_new = self.image().topics.partition_by_id(topic_id, index).is_none_or(|it| it.is_newcomer(self.host.id));
-        is_new || self.losses.contains(topic_id, index) || self.directories.get(log_dir).is_doubted()
     }
 
     /// Whether `cleanup.policy` of a topic has `compact`.
@@ -60,6 +55,36 @@ impl Replicas {
         let (reserved, image) = (is_free.then(|| Reserved(self, name))?, self.host.newest_image());
         let config = self.settings.log_config(&image, &reserved.1.topic);
         image.topics.partition_by_id(topic_id, index)?.replicas.contains(&self.host.id).then_some((reserved, config))
+    }
+
+    /// How to open a copy of a replica's log in this log dir.
+    pub(crate) fn to_rebuild(&self, (topic_id, index): Place, log_dir: usize) -> Option<OpenLog> {
+        let image = self.image();
+        let topic = image.topics.by_id(topic_id)?;
+        let config = self.settings.log_config(&image, &topic.name);
+        self.directories.to_open(log_dir, self.to_load(&image, topic, index, &config, self.host.now()))
+    }
+
+    /// Lets a copy take the place of a refused log. Returns the path of that log. Blocks for the disk.
+    pub(crate) fn replace_refused(
+        &self,
+        (name, log_dir): (&TopicPartition, usize),
+        copy: Rebuild,
+        high_watermark: Offset,
+        reason: &str,
+    ) -> Result<PathBuf, StorageError> {
+        self.directories.prepare_rebuild(log_dir, name, &copy.reader(), high_watermark);
+        if !self.directories.write_checkpoints(log_dir, &self.all()) {
+            return Err(StorageError::Offline);
+        }
+        Ok(copy.replace_closed(reason)?)
+    }
+
+    /// Whether fewer replicas of a partition are in sync than its `min.insync.replicas`.
+    pub(crate) fn is_below_min_in_sync(&self, (topic_id, index): Place) -> bool {
+        let image = self.image();
+        let found = image.topics.by_id(topic_id).and_then(|topic| Some((topic, topic.partitions.get(&index)?)));
+        found.is_some_and(|(topic, it)| (it.isr.len() as i32) < self.settings.min_in_sync(&image, &topic.name))
     }
 
     /// Has a refused log opened again, in the order of the changes of the metadata.

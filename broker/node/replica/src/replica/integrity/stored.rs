@@ -1,0 +1,137 @@
+//! The files that keep the integrity of replicas across restarts. Every log dir has the whole list, because logs move between them.
+//!
+//! ```text
+//! milena-logs.integrity   a line of JSON for each replica against which something is known
+//! milena-logs.older       a line for each stale log: the topic's id, a space, and the partition    \ for earlier releases: written
+//! milena-logs.doubted     all logs of this log dir are on a disk that has returned                 / below milena.version 7
+//! ```
+//!
+//! An outdated line costs only a second check, copy or rebuild.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use milena_integrity::{Integrity, Stale};
+use milena_metadata::PartitionRegistration;
+use milena_protocol::kafka_uuid;
+use serde::{Deserialize, Serialize};
+
+use crate::replica::Replicas;
+use crate::store_access::Place;
+
+const INTEGRITY: &str = "milena-logs.integrity";
+const OLDER: &str = "milena-logs.older";
+const DOUBTED: &str = "milena-logs.doubted";
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Line {
+    topic_id: String,
+    partition: i32,
+    integrity: Integrity,
+}
+
+impl Replicas {
+    /// Takes over what earlier runs have stored. Returns the log dirs of disks that have returned.
+    pub(in crate::replica) fn restore_integrity(&self) -> BTreeSet<usize> {
+        let mut returned = BTreeSet::new();
+        let unconfirmed = || Integrity { stale: Some(Stale::Unconfirmed), ..Integrity::default() };
+        for log_dir in 0..self.directories.len() {
+            let read = |name| {
+                let text = self.directories.read_note(log_dir, name)?;
+                // An empty `DOUBTED` must be removed, too.
+                self.host.integrity.stored.lock().insert((log_dir, name), format!("{text}\n"));
+                Some(text)
+            };
+            returned.extend(read(DOUBTED).map(|_| log_dir));
+            for place in read(OLDER).iter().flat_map(|text| text.lines()).filter_map(parse_older) {
+                self.restore(place, unconfirmed());
+            }
+
+            let lines = read(INTEGRITY).unwrap_or_default().lines().map(parse).collect::<Vec<_>>();
+            if lines.iter().any(Option::is_none) {
+                let path = self.directories.path(log_dir).join(INTEGRITY);
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "{} is corrupt. All replicas of this broker count as stale until they are in sync", path.display()
+                );
+                for topic in self.image().topics.iter() {
+                    topic.partitions.keys().for_each(|index| self.restore((topic.id, *index), unconfirmed()));
+                }
+            }
+            lines.into_iter().flatten().for_each(|(place, stored)| self.restore(place, stored));
+        }
+        returned
+    }
+
+    fn restore(&self, place: Place, mut stored: Integrity) {
+        let image = self.image();
+        let registration = image.topics.partition_by_id(place.0, place.1);
+        let Some(registration) = registration.filter(|it| it.replicas.contains(&self.host.id)) else { return };
+        stored.stale = stored.stale.filter(|_| self.must_catch_up(registration));
+        self.host.change_findings(place, |findings| findings.integrity.restore(stored));
+    }
+
+    /// Whether this broker's replica has others, and is not in sync with a leader.
+    pub(in crate::replica) fn must_catch_up(&self, registration: &PartitionRegistration) -> bool {
+        registration.replicas.len() > 1 && !(registration.has_leader() && registration.isr.contains(&self.host.id))
+    }
+
+    /// Writes the files that have changed. Returns false if no log dir has taken them. Blocks for the disk.
+    pub(crate) fn store_integrity(&self) -> bool {
+        // Held until the files are written, so that the newer text wins.
+        let mut stored = self.host.integrity.stored.lock();
+        let (mut lines, mut older, mut returned) = (String::new(), String::new(), BTreeSet::new());
+        for (place, findings) in self.host.integrity.all() {
+            let (mut integrity, topic_id) = (findings.integrity, kafka_uuid::encode(place.0));
+            let log_dir = self.of_topic(place.0).and_then(|it| Some(it.get(&place.1)?.log_dir()));
+            // A missing log is its own evidence, and may be back at the next startup.
+            if log_dir.is_none() && integrity.has_no_log() {
+                integrity.stale = None;
+            }
+            integrity.lost_head = 0..0;
+            if integrity == Integrity::default() {
+                continue;
+            }
+
+            if integrity.stale.is_some() || !integrity.may_replicate() {
+                _ = writeln!(older, "{topic_id} {}", place.1);
+            }
+            returned.extend(log_dir.or(findings.refused_in).filter(|_| integrity.stale == Some(Stale::ReturnedDisk)));
+            let line = Line { topic_id, partition: place.1, integrity };
+            _ = writeln!(lines, "{}", serde_json::to_string(&line).unwrap_or_default());
+        }
+        if self.image().features.records_integrity() {
+            (older, returned) = Default::default();
+        }
+
+        let mut is_stored = false;
+        let usable = self
+            .directories
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| !it.health.is_offline() && !it.health.progress.hangs());
+        for (log_dir, _) in usable {
+            let mut is_current = true;
+            let doubted = if returned.contains(&log_dir) { "\n" } else { "" };
+            for (name, text) in [(INTEGRITY, &*lines), (OLDER, &*older), (DOUBTED, doubted)] {
+                let known = stored.entry((log_dir, name)).or_default();
+                if known != text && self.directories.write_note(log_dir, name, text) {
+                    text.clone_into(known);
+                }
+                is_current &= known == text;
+            }
+            is_stored |= is_current;
+        }
+        is_stored
+    }
+}
+
+fn parse(line: &str) -> Option<(Place, Integrity)> {
+    let Line { topic_id, partition, integrity } = serde_json::from_str(line).ok()?;
+    Some(((kafka_uuid::decode(&topic_id)?, partition), integrity))
+}
+
+fn parse_older(line: &str) -> Option<Place> {
+    let (topic_id, index) = line.split_once(' ')?;
+    Some((kafka_uuid::decode(topic_id)?, index.parse().ok()?))
+}

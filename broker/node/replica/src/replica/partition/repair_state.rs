@@ -1,0 +1,40 @@
+//! What a partition remembers for its repair in one run of the broker.
+
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
+
+use milena_protocol::{LeaderEpoch, Offset};
+
+#[derive(Debug)]
+pub(crate) struct RepairState {
+    /// The leader epoch in which a reassignment has created the log; -1 for any other log.
+    added_in: AtomicI32,
+    /// The last partial election that the partition has acted on.
+    pub(super) known_election: AtomicI32,
+    /// Whether the integrity table has lost oldest segments for it.
+    pub(super) has_lost_head: AtomicBool,
+    /// A rebuild is copying the last records, so the replica must not acknowledge more.
+    pub(super) is_paused: AtomicBool,
+    /// During an exchange, the checkpointed log start must fit the copy too.
+    pub(super) start_of_copy: AtomicI64,
+}
+
+impl RepairState {
+    pub(super) fn new() -> Self {
+        Self {
+            added_in: AtomicI32::new(-1),
+            known_election: AtomicI32::new(-1),
+            has_lost_head: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
+            start_of_copy: AtomicI64::new(Offset::MAX),
+        }
+    }
+
+    pub(in crate::replica) fn note_added(&self, leader_epoch: LeaderEpoch) {
+        self.added_in.store(leader_epoch, Ordering::Relaxed);
+    }
+
+    /// See [`milena_integrity::needs_check`].
+    pub(in crate::replica) fn added_in(&self) -> Option<LeaderEpoch> {
+        Some(self.added_in.load(Ordering::Relaxed)).filter(|epoch| *epoch >= 0)
+    }
+}

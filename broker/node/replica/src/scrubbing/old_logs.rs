@@ -1,0 +1,191 @@
+//! Checks the logs that reassignments have taken from this broker. A log is deleted once an in-sync replica has shown its committed
+//! records, and is kept as `-stray` if they differ. Until then it waits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use milena_integrity::{Check, LANES, OldLog, Peer, lane};
+use milena_metrics::verification::Trouble;
+use milena_storage::LogReader;
+use milena_storage::scrub::ClosedLog;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::api::{Status, Urgency};
+use super::compare::{Comparison, Difference, Outcome, Party, describe};
+use super::objects::LocalCopy;
+use super::scrubber::{Scrubber, TARGET};
+use crate::replica::unproven::Unproven;
+
+/// The pause after a failed attempt doubles up to `PAUSE_MAX`. A change of the partition ends it.
+const PAUSE: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_mins(30);
+
+/// Why an old log stays.
+struct Kept {
+    reason: String,
+    /// Whether the new replica may lack records. Otherwise the logs only cannot be compared.
+    is_alarm: bool,
+}
+
+impl Scrubber {
+    /// Runs for ever.
+    pub(super) async fn keep_checking(self: &Arc<Self>) {
+        let (lanes, mut checks) = (<[Mutex<()>; LANES]>::default(), FuturesUnordered::new());
+        loop {
+            tokio::select! {
+                biased;
+                logs = self.node.replicas.unproven.take() => {
+                    checks.extend(logs.into_iter().map(|log| Box::pin(self.settle(log, &lanes))));
+                }
+                Some(()) = checks.next() => {}
+            }
+        }
+    }
+
+    /// Checks one log until it is deleted or quarantined.
+    async fn settle(self: &Arc<Self>, log: Unproven, lanes: &[Mutex<()>; LANES]) {
+        let (replicas, path) = (&self.node.replicas, log.deletion.paths.first().cloned().unwrap_or_default());
+        let partition_epoch =
+            || self.node.image().topics.partition_by_id(log.place.0, log.place.1).map(|it| it.partition_epoch);
+        let mut pause = PAUSE;
+        let kept = loop {
+            let (epoch, reader) = (partition_epoch(), self.read_old(&log, &path));
+            let bytes = reader.as_ref().map_or(0, |reader| reader.size_in_bytes());
+            let outcome = match reader {
+                // The topic is deleted.
+                _ if epoch.is_none() => Ok(None),
+                Ok(reader) => {
+                    let _lane = lanes[lane(bytes, false)].lock().await;
+                    Box::pin(self.check(&log, reader)).await
+                }
+                Err(reason) => Err(reason),
+            };
+            let reason = match outcome {
+                Ok(kept) => break kept,
+                Err(reason) => format!("{} holds {bytes} bytes: {reason}", path.display()),
+            };
+
+            let trouble = Trouble { topic: log.name.topic.to_string(), partition: log.name.partition, reason };
+            self.unverified.lock().insert(path.clone(), trouble);
+            let mut changes = replicas.changes();
+            sleep(PAUSE).await;
+            _ = timeout(pause.saturating_sub(PAUSE), changes.wait_for(|_| partition_epoch() != epoch)).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        };
+
+        self.unverified.lock().remove(&path);
+        if let Some(Kept { reason, is_alarm }) = kept {
+            crate::env::blocking(|| {
+                replicas.directories().keep_unproven(log.log_dir, &path, &log.name, &reason, is_alarm);
+            });
+        } else {
+            tracing::debug!(target: TARGET, "The old log of {} can go", log.name);
+            replicas.schedule_deletion(log.log_dir, log.deletion);
+        }
+    }
+
+    fn read_old(
+        &self,
+        &Unproven { log_dir, marker, .. }: &Unproven,
+        path: &std::path::Path,
+    ) -> Result<Arc<LogReader>, String> {
+        let closed = ClosedLog {
+            dir: path.to_owned(),
+            log_start_offset: marker.log_start_offset,
+            log_end_offset: Some(marker.log_end_offset),
+            is_compacted: marker.is_compacted,
+            first_dirty_offset: Some(marker.first_dirty_offset),
+            stop_offset: None,
+        };
+        crate::env::blocking(|| self.node.replicas.directories().read_closed(log_dir, &closed)).map(Arc::new)
+    }
+
+    /// Returns why the log must stay, or `None` if it may go. The error says why nothing is known yet.
+    async fn check(self: &Arc<Self>, log: &Unproven, reader: Arc<LogReader>) -> Result<Option<Kept>, String> {
+        let (image, marker) = (self.node.image(), log.marker);
+        let Some(registration) = image.topics.partition_by_id(log.place.0, log.place.1) else { return Ok(None) };
+        if !self.is_enabled() {
+            return Err("milena.version is below 5".to_owned());
+        }
+
+        let old = OldLog {
+            offsets: marker.log_start_offset..marker.log_end_offset,
+            committed_end: marker.high_watermark,
+            successor: marker.successor,
+        };
+        let lost = |offsets| {
+            Ok(Some(Kept {
+                reason: format!("the partition has lost the offsets {}", describe(&[offsets])),
+                is_alarm: true,
+            }))
+        };
+        let broker = match old.next_step(registration, &self.peers(log.place, registration, &registration.isr).await) {
+            Check::Compare(broker) => broker,
+            Check::HasLost(offsets) => return lost(offsets),
+            Check::Wait => return Err("no in-sync replica with all its segments responds".to_owned()),
+        };
+
+        let status = Status {
+            log_start_offset: marker.log_start_offset,
+            high_watermark: marker.high_watermark,
+            last_stable_offset: marker.last_stable_offset,
+            first_dirty_offset: marker.is_compacted.then_some(marker.keys_end),
+            is_compacted: marker.is_compacted,
+            ..Status::default()
+        };
+        let copy = LocalCopy { place: log.place, name: &log.name, reader };
+        let parties = [Party::Old(Arc::clone(&copy.reader), status), Party::Replica(broker)];
+        let offsets = marker.log_start_offset..marker.high_watermark;
+        let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.place.0);
+        let urgency = if image.features.records_integrity() { Urgency::Check } else { Urgency::Scheduled };
+        let comparison = Comparison { place: log.place, parties: &parties, offsets, is_compacted, urgency };
+        let outcome = self.compare(&comparison).await?;
+
+        // The replica may have lost records, or given them up, while the logs were compared.
+        let new = self.status_of(&parties[1], log.place).await?;
+        match old
+            .next_step(registration, &[Peer { id: broker, is_in_sync: true, is_leaving: false, log: Some(new.log()) }])
+        {
+            Check::Compare(_) => {}
+            Check::HasLost(offsets) => return lost(offsets),
+            Check::Wait => return Err(format!("broker {broker} has lost its oldest segments")),
+        }
+        let uncertain = |reason| Ok(Some(Kept { reason, is_alarm: false }));
+        match outcome {
+            // The tier must have what lies before the start of the new replica.
+            Outcome::Equal => {
+                let tier = self.node.image().tiers.get(log.place.0, log.place.1);
+                let shown = copy.show(&self.node, &tier, new.log_start_offset).await;
+                shown.map(|()| None).map_err(|error| error.to_string())
+            }
+            // It may have begun anew meanwhile, and copied a part of a compacted log, without the later records that replace the rest.
+            Outcome::Different(Difference { is_of_keys: true, .. }) if !self.is_in_sync(log, broker) => {
+                Err(format!("broker {broker} is not in sync"))
+            }
+            Outcome::Different(Difference { ranges, gaps, is_of_keys }) => {
+                let offsets = describe(&ranges[1]);
+                let doubt = if log.has_restarted && gaps[1].is_empty() {
+                    "a power cut may have taken records from this log"
+                } else if is_of_keys && new.first_dirty_offset > Some(marker.last_stable_offset) {
+                    "it may have removed later tombstones already"
+                } else {
+                    let reason = format!("broker {broker} has other records at the offsets {offsets}");
+                    return Ok(Some(Kept { reason, is_alarm: true }));
+                };
+                uncertain(format!("broker {broker} differs at the offsets {offsets}, but {doubt}"))
+            }
+            Outcome::Damaged(damage) => match (damage[0].first(), damage[1].first()) {
+                (Some(own), _) => uncertain(format!("it is damaged, and cannot be compared: {}", own.reason)),
+                // That replica may be repaired.
+                (None, other) => Err(format!("broker {broker}: {}", other.map_or("", |other| &other.reason))),
+            },
+        }
+    }
+
+    fn is_in_sync(&self, log: &Unproven, broker: i32) -> bool {
+        self.node.image().topics.partition_by_id(log.place.0, log.place.1).is_some_and(|it| it.isr.contains(&broker))
+    }
+}

@@ -1,0 +1,393 @@
+//! Repairs this broker's replicas. [`milena_integrity::Situation`] decides, and the submodules read, copy and report.
+//!
+//! ```text
+//! range       a log that was never compacted takes the batches that it lacks
+//! rebuild     a compacted log is replaced by a copy of another replica's
+//! giving_up   lost records that no replica has, or that the operator gives up
+//! ```
+//!
+//! A replica that serves goes on serving. One that is offline, or whose log could not be opened, comes back when it is repaired.
+
+mod giving_up;
+mod range;
+mod rebuild;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use milena_integrity::{Integrity, LANES, Peer, Repair, Situation, check_space, lane};
+use milena_metadata::PartitionRegistration;
+use milena_metadata::decide::is_internal;
+use milena_protocol::{Offset, TopicPartition};
+use milena_storage::compaction::Pace;
+use milena_storage::scrub::{Aim, Damage, Method, Question, ScrubError};
+use milena_storage::{LogConfig, LogReader};
+use tokio::sync::{Mutex, RwLock};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::api::{Job, Urgency};
+use super::reading::Rate;
+use super::scrubber::{Scrubber, TARGET};
+use super::serve::PIECE_BYTES;
+use crate::replica::partition::Partition;
+use crate::replica::rewriting::{Rewriting, Turn};
+use crate::store_access::Place;
+
+/// The pause between two attempts. It doubles up to `CHEAP_PAUSE_MAX`, or up to `PAUSE_MAX` if the attempts read segments.
+const PAUSE: Duration = Duration::from_millis(500);
+const CHEAP_PAUSE_MAX: Duration = Duration::from_secs(4);
+const PAUSE_MAX: Duration = Duration::from_hours(1);
+/// How long an attempt waits for the controller, for the cleaner, or for another replica's repair.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+/// What the repairs of a broker share.
+#[derive(Default)]
+pub(super) struct Repairs {
+    /// Each repair reads it, and the stop writes it.
+    pub(super) running: RwLock<()>,
+    /// A replica has one repair at a time.
+    replicas: Rewriting,
+    /// The replicas that are copying a range. Their peers wait meanwhile.
+    pub(super) copying: Rewriting,
+    lanes: [Mutex<()>; LANES],
+    rate: Rate,
+}
+
+/// Why a replica was not repaired.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) reason: String,
+    /// Whether the attempt has read a segment.
+    is_costly: bool,
+}
+
+impl Failure {
+    fn cheap(reason: impl ToString) -> Self {
+        Self { reason: reason.to_string(), is_costly: false }
+    }
+
+    fn costly(reason: impl ToString) -> Self {
+        Self { reason: reason.to_string(), is_costly: true }
+    }
+}
+
+/// The log that is repaired.
+struct Target {
+    place: Place,
+    name: TopicPartition,
+    log_dir: usize,
+    reader: Arc<LogReader>,
+    config: Arc<LogConfig>,
+    /// `None` if the log could not be opened.
+    partition: Option<Arc<Partition>>,
+}
+
+/// What a [`Situation`] borrows.
+struct Facts {
+    registration: Arc<PartitionRegistration>,
+    integrity: Integrity,
+    peers: Vec<Peer>,
+    is_compacted: bool,
+    offline_end: Option<Offset>,
+}
+
+impl Facts {
+    fn situation(&self, id: i32) -> Situation<'_> {
+        let Self { registration, integrity, peers, is_compacted, offline_end } = self;
+        let leader = registration.has_leader().then_some(registration.leader);
+        Situation { id, integrity, is_compacted: *is_compacted, offline_end: *offline_end, leader, peers }
+    }
+}
+
+impl Scrubber {
+    /// Repairs what startups, reads and scrubs find, and tries again what has failed. Runs for ever.
+    pub(super) async fn keep_repairing(self: &Arc<Self>) {
+        // The last pause of each replica, and its end; `None` during an attempt. Corruption that comes back at once must not keep a
+        // partition flapping.
+        let mut pauses: BTreeMap<Place, (Duration, Option<Instant>)> = BTreeMap::new();
+        let (table, mut attempts) = (&self.host().integrity, JoinSet::new());
+        loop {
+            while let Some(Ok((place, is_costly))) = attempts.try_join_next() {
+                let (pause, end) = pauses.entry(place).or_default();
+                *pause = (*pause * 2).clamp(PAUSE, if is_costly { PAUSE_MAX } else { CHEAP_PAUSE_MAX });
+                *end = Some(Instant::now() + pause.mul_f64(1.0 - rand::random::<f64>() / 2.0));
+            }
+            pauses.retain(|_, (pause, end)| end.is_none_or(|end| end.elapsed() < *pause * 4));
+
+            let mut work = table.all();
+            work.retain(|_, it| it.has_work() && (self.is_enabled() || !it.integrity.may_replicate()));
+            for place in work.keys().copied() {
+                let (_, end) = pauses.entry(place).or_insert((Duration::ZERO, Some(Instant::now())));
+                if end.take_if(|end| *end <= Instant::now()).is_some() {
+                    let this = Arc::clone(self);
+                    attempts.spawn(async move {
+                        let outcome = this.repair_apart(place, Job::Heal).await;
+                        (place, outcome.map_or_else(|failure| failure.is_costly, |repairs| !repairs.is_empty()))
+                    });
+                }
+            }
+            if work.is_empty() && attempts.is_empty() {
+                // The feature level may rise meanwhile.
+                _ = timeout(Duration::from_mins(1), table.has_work.notified()).await;
+            }
+            // The leader of a scrub asks for the repair first, so that it can report it.
+            sleep(PAUSE / 2).await;
+        }
+    }
+
+    /// Repairs in a separate task, so that its files are swapped in or removed even if the caller is dropped. Returns a sentence for
+    /// each repair.
+    pub(super) fn repair_apart(
+        self: &Arc<Self>,
+        place: Place,
+        job: Job,
+    ) -> BoxFuture<'static, Result<Vec<String>, Failure>> {
+        let this = Arc::clone(self);
+        let task = tokio::spawn(async move {
+            let _running = this.repairs.running.read().await;
+            let _alone = this.take_turn(&this.repairs.replicas, place, Duration::MAX).await?;
+            let is_own = matches!(job, Job::Heal);
+            let outcome = Box::pin(this.repair(place, job)).await;
+            if is_own && let Err(failure) = &outcome {
+                this.note_failure(place, failure);
+            }
+            outcome
+        });
+        Box::pin(async { task.await.map_err(Failure::costly)? })
+    }
+
+    fn note_failure(&self, place: Place, Failure { reason, .. }: &Failure) {
+        let is_new = self.host().change_findings(place, |it| {
+            it.obstacle.replace(reason.clone()).as_ref() != Some(reason) && it.integrity.needs_repair()
+        });
+        if let Some(topic) = self.node.image().topics.by_id(place.0).filter(|_| is_new && !*self.stopping.borrow()) {
+            tracing::warn!(target: TARGET, "{}-{} cannot be repaired yet, because {reason}", topic.name, place.1);
+        }
+    }
+
+    async fn repair(self: &Arc<Self>, place: Place, job: Job) -> Result<Vec<String>, Failure> {
+        let (replicas, findings) = (&self.node.replicas, self.host().integrity.get(place));
+        self.registration(place).inspect_err(|_| self.host().forget_findings(place))?;
+        let (target, _reserved) = if let Some(log_dir) = findings.refused_in {
+            let reserved = replicas.reserve(place).filter(|_| replicas.hosted(place).is_none());
+            let (reserved, config) = reserved.ok_or_else(|| Failure::cheap("its directory is in use"))?;
+            let (reader, _) =
+                crate::env::blocking(|| replicas.read_refused(place, log_dir)).map_err(Failure::costly)?;
+            let (name, reader) = (reserved.1.clone(), Arc::new(reader));
+            (Target { place, name, log_dir, reader, config, partition: None }, Some(reserved))
+        } else {
+            let partition = replicas.hosted(place).ok_or_else(|| Failure::cheap("its replica is offline"))?;
+            let (name, log_dir, reader) =
+                (partition.topic_partition.clone(), partition.log_dir(), partition.shared_reader());
+            (Target { place, name, log_dir, reader, config: partition.config(), partition: Some(partition) }, None)
+        };
+
+        let bytes = match (findings.integrity.lost_head.is_empty(), target.reader.is_compacted()) {
+            (false, _) => u64::MAX,
+            (true, true) => target.reader.size_in_bytes(),
+            (true, false) => target.reader.size_in_bytes().min(target.config.segment_bytes.max(0) as u64),
+        };
+        let _lane = self.repairs.lanes[lane(bytes, is_internal(&target.name.topic))].lock().await;
+        self.check_running()?;
+        let repairs = match job {
+            Job::Fill(offsets) => self.fill(&target, offsets).await,
+            Job::Replace(broker, ranges) => self.take_preferred(&target, broker, ranges).await,
+            Job::GiveUp => self.give_up_for_operator(&target).await,
+            Job::Heal | Job::Digest(..) => self.repair_own(&target).await,
+        };
+        self.revive(&target).await;
+        repairs
+    }
+
+    /// Repairs what the replica knows against its own log.
+    async fn repair_own(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
+        let mut repairs = self.examine_suspects(target).await?;
+        while self.host().integrity.of(target.place, Integrity::needs_repair) {
+            let (facts, repair) = self.decide(target, |situation| situation.next_repair()).await?;
+            match repair {
+                Repair::Forget(end) => Self::forget_below(target, end).await?,
+                Repair::GiveUp(lost) => self.give_up_head(target, lost, "no assigned replica has them").await?,
+                Repair::CopyRange { sources, head_from } => {
+                    repairs.extend(self.copy_ranges(target, &facts.integrity, head_from, &sources).await?);
+                }
+                Repair::Rebuild(source) => {
+                    repairs.push(self.rebuild(target, source, facts.integrity.reason().unwrap_or_default()).await?);
+                }
+            }
+            // The next opening of a refused log tells what is left. Otherwise each step must make progress.
+            if target.partition.is_none() || self.host().integrity.of(target.place, |it| *it == facts.integrity) {
+                break;
+            }
+        }
+        Ok(repairs)
+    }
+
+    /// Reads the suspected segments. One that has all its batches needs no source: it is written again, with new indexes.
+    async fn examine_suspects(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
+        let (Target { place, reader, partition: Some(partition), .. }, mut repairs) = (target, Vec::new()) else {
+            return Ok(Vec::new());
+        };
+        for suspect in self.host().integrity.get(*place).suspects {
+            let segment = reader.segment_around(suspect);
+            let found = self.check_segments(reader, suspect, suspect).await.map_err(Failure::cheap)?;
+            self.on_scrub(partition, &segment, &found);
+            let reason = self.host().integrity.of(*place, |it| it.corrupt.get(&segment.start).cloned());
+            if let Some(reason) = reason {
+                repairs.extend(self.mend(target, Aim::Damage(segment.start), reason, &[]).await?);
+            }
+            self.host().change_findings(*place, |it| it.suspects.retain(|it| ![suspect, segment.start].contains(it)));
+        }
+        // Retention or a truncation may have removed segments.
+        self.host().change_findings(*place, |it| {
+            it.integrity
+                .corrupt
+                .retain(|base_offset, _| reader.has_segment(*base_offset) || it.suspects.contains(base_offset));
+        });
+        Ok(repairs)
+    }
+
+    /// The corruption in the segments from the one that holds `first` to the one that holds `last`.
+    async fn check_segments(
+        &self,
+        reader: &Arc<LogReader>,
+        first: Offset,
+        last: Offset,
+    ) -> Result<Vec<Damage>, ScrubError> {
+        let offsets = first.max(reader.log_start_offset())..reader.end_after_bytes(last, 0);
+        let question = Question { offsets, method: Method::Batches, secret: [0; 2] };
+        Ok(self.reading.digest(Arc::clone(reader), question, Urgency::Now).await?.damage)
+    }
+
+    /// Asks the other replicas, and decides. A leader that is about to be replaced waits for that.
+    async fn decide<T>(
+        self: &Arc<Self>,
+        target: &Target,
+        decide: impl Fn(Situation<'_>) -> Result<T, milena_integrity::Obstacle>,
+    ) -> Result<(Facts, T), Failure> {
+        let deadline = Instant::now() + WAIT_MAX;
+        loop {
+            let registration = self.registration(target.place)?;
+            let others: Vec<i32> = registration.replicas.iter().copied().filter(|id| *id != self.node.id).collect();
+            let peers = self.peers(target.place, &registration, &others).await;
+            let (findings, is_compacted) = (self.host().integrity.get(target.place), target.reader.is_compacted());
+            let offline_end = match &target.partition {
+                Some(_) => findings.is_offline.then(|| target.reader.log_end_offset()),
+                None if registration.has_leader() => None,
+                None => Some(self.end_of_refused(target).await?),
+            };
+
+            let facts = Facts { registration, integrity: findings.integrity, peers, is_compacted, offline_end };
+            let is_replaced = self.node.image().features.records_integrity() && Instant::now() < deadline;
+            match decide(facts.situation(self.node.id)) {
+                Err(milena_integrity::Obstacle::StillLeads) if is_replaced => sleep(LOOK_AGAIN).await,
+                decided => return decided.map(|decided| (facts, decided)).map_err(Failure::cheap),
+            }
+        }
+    }
+
+    async fn end_of_refused(&self, target: &Target) -> Result<Offset, Failure> {
+        let reader = Arc::clone(&target.reader);
+        let sound_end = self.step(move |pace| reader.sound_end(pace)).await?;
+        Ok(sound_end.max(self.node.replicas.directories().recovery_point(target.log_dir, &target.name)))
+    }
+
+    /// Lets a replica serve again that corruption has taken offline.
+    async fn revive(&self, Target { place, partition, .. }: &Target) {
+        let Some(partition) = partition else { return };
+        // Corruption that a read finds from now on takes the replica offline again.
+        let is_repaired = self
+            .host()
+            .change_findings(*place, |it| it.integrity.corrupt.is_empty() && std::mem::take(&mut it.is_offline));
+        if !is_repaired {
+            return;
+        }
+        if self.node.replicas.revive(partition).await {
+            tracing::info!(target: TARGET, "{} is healed, and online again", partition.topic_partition);
+        } else {
+            self.host().change_findings(*place, |it| it.is_offline = true);
+        }
+    }
+
+    fn registration(&self, (topic_id, index): Place) -> Result<Arc<PartitionRegistration>, Failure> {
+        let image = self.host().newest_image();
+        let registration =
+            image.topics.partition_by_id(topic_id, index).filter(|it| it.replicas.contains(&self.node.id));
+        registration.cloned().ok_or_else(|| Failure::cheap("this broker has that replica no more"))
+    }
+
+    fn check_running(&self) -> Result<(), Failure> {
+        if *self.stopping.borrow() { Err(Failure::cheap("the broker stops")) } else { Ok(()) }
+    }
+
+    async fn take_turn<'a>(&self, turns: &'a Rewriting, place: Place, wait_max: Duration) -> Result<Turn<'a>, Failure> {
+        let began = Instant::now();
+        loop {
+            match turns.take(place) {
+                Some(turn) => return Ok(turn),
+                None if began.elapsed() > wait_max => return Err(Failure::cheap("the cleaner works on its log")),
+                None => self.check_running()?,
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Fails unless the disk has space for so many more bytes.
+    fn check_space(&self, target: &Target, bytes: u64) -> Result<(), Failure> {
+        let space = crate::env::blocking(|| self.node.replicas.directories().space(target.log_dir));
+        space.map_or(Ok(()), |it| check_space(bytes, it.total_bytes, it.usable_bytes)).map_err(Failure::cheap)
+    }
+
+    /// The size of a piece. Under a low rate, it takes a second.
+    fn piece_bytes(&self) -> usize {
+        PIECE_BYTES.min(self.node.settings().log_repair_max_bytes_per_second as usize)
+    }
+
+    /// Waits as `log.repair.max.bytes.per.second` asks after these bytes, unless producers wait for the partition.
+    async fn throttle(&self, place: Place, bytes: usize) -> Result<(), Failure> {
+        if !self.node.replicas.is_below_min_in_sync(place) {
+            let (now, rate) = (self.host().monotonic(), self.node.settings().log_repair_max_bytes_per_second);
+            let (wait, mut stopping) =
+                (self.repairs.rate.pay(bytes, rate, now).saturating_sub(now), self.stopping.subscribe());
+            _ = timeout(wait, stopping.wait_for(|is_stopping| *is_stopping)).await;
+        }
+        self.check_running()
+    }
+
+    /// Runs a step on a thread of its own. It ends early when the broker stops.
+    async fn step<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Pace<'_>) -> Result<T, ScrubError> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let stopping = self.stopping.subscribe();
+        let outcome = self.reading.run(Urgency::Now, move |pace| step(&mut |bytes| pace(bytes) && !*stopping.borrow()));
+        outcome.await.map_err(Failure::costly)
+    }
+
+    /// Logs and counts a repair. `blames_disk` is false if the disk has returned what it was given.
+    fn report(
+        &self,
+        target: &Target,
+        offsets: std::ops::Range<Offset>,
+        sentence: &str,
+        reason: &str,
+        blames_disk: bool,
+    ) -> String {
+        let sentence = format!("{sentence} Before the repair: {reason}");
+        tracing::warn!(target: TARGET, "{sentence}");
+        let directory = self.node.replicas.directories().get(target.log_dir);
+        directory.note_aside();
+        self.host().integrity.note_repair(milena_metrics::verification::Repair {
+            time_ms: self.node.now(),
+            topic: target.name.topic.to_string(),
+            partition: target.name.partition,
+            offsets,
+            log_dir: blames_disk.then(|| directory.path.display().to_string()),
+            reason: reason.to_owned(),
+        });
+        sentence
+    }
+}

@@ -1,0 +1,128 @@
+//! Gives up lost records, so that readers go on. The loss is recorded first, and every copy that turns up later is quarantined.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_metadata::integrity::{IntegrityReport, cover};
+use milena_protocol::Offset;
+use milena_storage::Rebuild;
+
+use super::rebuild::unfit;
+use super::{Failure, Target};
+use crate::scrubbing::compare::describe;
+use crate::scrubbing::scrubber::{Scrubber, TARGET};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Scrubber {
+    /// The operator has preferred this replica, although it is incomplete. Returns a sentence for each loss.
+    pub(super) async fn give_up_for_operator(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
+        let mut repairs = self.examine_suspects(target).await?;
+        let is_salvaged = |it: &milena_integrity::Integrity| target.reader.is_compacted() && !it.corrupt.is_empty();
+        if self.host().integrity.of(target.place, |it| it.lost_head.is_empty() && !is_salvaged(it)) {
+            return Ok(repairs);
+        }
+        let (facts, ()) = self.decide(target, |situation| situation.may_give_up()).await?;
+        if !self.node.image().features.records_integrity() {
+            return Err(Failure::cheap(
+                "no replica would keep its copy of the lost records: raise milena.version to 7",
+            ));
+        }
+
+        let lost = facts.integrity.lost_head.clone();
+        if !lost.is_empty() && facts.registration.leader == self.node.id {
+            self.give_up_head(target, lost.clone(), "the operator has given them up").await?;
+            repairs.push(format!("Broker {} has given up the offsets {}", self.node.id, describe(&[lost])));
+        }
+        if is_salvaged(&facts.integrity) {
+            repairs.push(self.salvage(target, &facts.integrity).await?);
+        }
+        Ok(repairs)
+    }
+
+    /// The leader goes on without its lost oldest records.
+    pub(super) async fn give_up_head(&self, target: &Target, lost: Range<Offset>, reason: &str) -> Result<(), Failure> {
+        self.record_loss(target, &lost).await?;
+        Self::forget_below(target, lost.end).await?;
+        Self::log_loss(target, &[lost], reason);
+        Ok(())
+    }
+
+    /// The records below `end` count as deleted from now on.
+    pub(super) async fn forget_below(target: &Target, end: Offset) -> Result<(), Failure> {
+        let partition = target.partition.as_ref().ok_or_else(|| Failure::cheap("its log is not open"))?;
+        partition.with_log(|log| log.give_up_below(end)).await.map_err(Failure::costly)?;
+        partition.tell_of_log_start();
+        partition.fetch_waiters.wake_all();
+        Ok(())
+    }
+
+    /// Replaces a corrupt compacted log by a copy of its own sound batches.
+    async fn salvage(&self, target: &Target, integrity: &milena_integrity::Integrity) -> Result<String, Failure> {
+        self.check_directory(target).await?;
+        self.check_space(target, target.reader.size_in_bytes())?;
+        let reason = integrity.reason().unwrap_or_default();
+        let end = match &target.partition {
+            Some(partition) => {
+                // The log must not change any more, and a coordinator must load it again.
+                self.host().change_findings(target.place, |it| it.is_offline |= !partition.is_offline());
+                partition.fail();
+                partition.with_log(|log| log.log_end_offset()).await
+            }
+            None => self.end_of_refused(target).await?,
+        };
+
+        let (reader, (open, unique), now) = (Arc::clone(&target.reader), self.to_rebuild(target)?, self.node.now());
+        let salvage = self.step(move |pace| {
+            let (mut copy, lost) = Rebuild::salvage(open, unique, &reader, end, pace)?;
+            copy.sync(0, reader.keys_end(), now).map_err(unfit)?;
+            Ok((copy, lost))
+        });
+        let (copy, mut lost) = salvage.await?;
+        lost.retain(|offsets| !offsets.is_empty());
+        if lost.is_empty() {
+            // Only an index has shown that a segment lacks its end.
+            lost.extend(integrity.corrupt.keys().map(|base_offset| target.reader.segment_around(*base_offset)));
+        }
+
+        let all = lost.iter().fold(0..0, |all, offsets| cover(&all, offsets));
+        self.record_loss(target, &all).await?;
+        let note = format!("the operator has given up its offsets {}, because {reason}", describe(&lost));
+        let old = self.exchange(target, copy, (None, Offset::MAX), &note).await?;
+        self.after_exchange(target, true).await;
+
+        Self::log_loss(target, &lost, "the operator has given them up");
+        let (id, name, old) = (self.node.id, &target.name, old.display());
+        let sentence = format!(
+            "Broker {id} has given up the offsets {} of {name}. Its old log is quarantined as {old}.",
+            describe(&lost)
+        );
+        Ok(self.report(target, all, &sentence, reason, true))
+    }
+
+    /// Returns when every replica that follows this broker knows the loss. Below `milena.version` 7 only this broker does.
+    async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), Failure> {
+        let is_recorded = if self.node.image().features.records_integrity() {
+            let (topic_id, partition_id) = target.place;
+            let report = IntegrityReport { topic_id, partition_id, is_complete: false, lost: lost.clone() };
+            _ = self
+                .node
+                .submit((0, IntegrityReport::request(self.node.id, self.node.broker_epoch, &[report])), TIMEOUT)
+                .await;
+            self.node
+                .image()
+                .topics
+                .partition_by_id(topic_id, partition_id)
+                .is_some_and(|it| it.integrity.has_recorded(lost))
+        } else {
+            self.host().change_findings(target.place, |it| it.integrity.given_up = cover(&it.integrity.given_up, lost));
+            self.store_integrity().await
+        };
+        if is_recorded { Ok(()) } else { Err(Failure::cheap("the loss cannot be recorded")) }
+    }
+
+    fn log_loss(target: &Target, lost: &[Range<Offset>], reason: &str) {
+        tracing::error!(target: TARGET, "The offsets {} of {} are lost: {reason}", describe(lost), target.name);
+    }
+}

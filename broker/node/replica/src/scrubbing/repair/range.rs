@@ -1,0 +1,279 @@
+//! Copies a range: a log that was never compacted builds new segments from its sound batches and those of other replicas.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use milena_integrity::{Integrity, Obstacle};
+use milena_metadata::decide::is_internal;
+use milena_protocol::Offset;
+use milena_storage::Replacement;
+use milena_storage::compaction::Pace;
+use milena_storage::scrub::{Aim, Damage, Mended, Mending, Piece, Wanted};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::{Failure, PAUSE, Target, WAIT_MAX};
+use crate::replica::rewriting::Turn;
+use crate::scrubbing::api::{Answer, Ask};
+use crate::scrubbing::compare::Party;
+use crate::scrubbing::scrubber::Scrubber;
+
+/// The threads of the steps take it in turns.
+type Shared = Arc<Mutex<Mending>>;
+
+impl Scrubber {
+    /// Mends the corrupt segments, and copies the lost oldest ones from `head_from` on. If one cannot be mended, the others still are.
+    pub(super) async fn copy_ranges(
+        self: &Arc<Self>,
+        target: &Target,
+        integrity: &Integrity,
+        head_from: Option<Offset>,
+        sources: &[i32],
+    ) -> Result<Vec<String>, Failure> {
+        let _copying = self.announce(target, sources).await?;
+        if target.partition.is_none() {
+            return self.mend_refused(target, sources).await;
+        }
+
+        let corrupt = integrity.corrupt.iter().map(|(base_offset, reason)| (Aim::Damage(*base_offset), reason.clone()));
+        let head = head_from.map(|from| (Aim::Head(from), "its oldest segments were missing".to_owned()));
+        let (mut repairs, mut failure) = (Vec::new(), None);
+        for (aim, reason) in corrupt.chain(head) {
+            match self.mend(target, aim, reason, sources).await {
+                Ok(repair) => repairs.extend(repair),
+                Err(error) => _ = failure.get_or_insert(error),
+            }
+        }
+        failure.map_or(Ok(repairs), Err)
+    }
+
+    /// Fills the gaps in the segments that hold these offsets.
+    pub(super) async fn fill(self: &Arc<Self>, target: &Target, offsets: Vec<Offset>) -> Result<Vec<String>, Failure> {
+        let sources = |it: milena_integrity::Situation<'_>| Some(it.sources_of_range()).filter(|it| !it.is_empty());
+        let (_, sources) = self.decide(target, |it| sources(it).ok_or(Obstacle::NoSource)).await?;
+        self.mend_each(target, offsets.into_iter().map(Aim::Gaps), "it had a gap", &sources).await
+    }
+
+    /// Takes the records of the broker that the operator has preferred.
+    pub(super) async fn take_preferred(
+        self: &Arc<Self>,
+        target: &Target,
+        broker: i32,
+        ranges: Vec<Range<Offset>>,
+    ) -> Result<Vec<String>, Failure> {
+        let reason = format!("the operator has preferred broker {broker}");
+        let preferred = self.status_of(&Party::Replica(broker), target.place).await.map_err(Failure::cheap)?;
+        if !target.reader.is_compacted() && !preferred.is_compacted {
+            return self.mend_each(target, ranges.into_iter().rev().map(Aim::Replace), &reason, &[broker]).await;
+        }
+
+        // Each replica that differs from the preferred one is incomplete by now. So a complete leader has the preferred records.
+        let (_, source) = self
+            .decide(target, |it| {
+                let is_leader_replaced = it.leader != Some(broker) && preferred.may_give_log;
+                it.source_of_rebuild()
+                    .map_err(|obstacle| if is_leader_replaced { Obstacle::StillLeads } else { obstacle })
+            })
+            .await?;
+        Ok(vec![self.rebuild(target, source, &reason).await?])
+    }
+
+    async fn mend_each(
+        self: &Arc<Self>,
+        target: &Target,
+        aims: impl Iterator<Item = Aim>,
+        reason: &str,
+        sources: &[i32],
+    ) -> Result<Vec<String>, Failure> {
+        let (_copying, mut repairs) = (self.announce(target, sources).await?, Vec::new());
+        for aim in aims {
+            repairs.extend(self.mend(target, aim, reason.to_owned(), sources).await?);
+        }
+
+        // A coordinator has loaded the log without these records. The next leader loads it again.
+        if let Some(partition) =
+            target.partition.as_ref().filter(|_| !repairs.is_empty() && is_internal(&target.name.topic))
+            && let Some(leader_epoch) = partition.leader_epoch()
+        {
+            partition.give_way(leader_epoch);
+        }
+        Ok(repairs)
+    }
+
+    /// Mends one segment of a log that could not be opened. If that was not the only one, the next opening says so.
+    async fn mend_refused(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Vec<String>, Failure> {
+        let recovery_point = self.node.replicas.directories().recovery_point(target.log_dir, &target.name);
+        let suspect = self.host().integrity.get(target.place).suspects.first().copied().unwrap_or(0);
+
+        // Recovery blames a hole on the segment after it.
+        let found = self.check_segments(&target.reader, suspect - 1, suspect).await.map_err(Failure::costly)?;
+        let Some(Damage { base_offset, reason }) = found.into_iter().find(|it| it.base_offset < recovery_point) else {
+            return Err(Failure::costly("its segments show no damage that another replica could mend"));
+        };
+        let repair = self.mend(target, Aim::Refused(base_offset, recovery_point), reason, sources).await?;
+        self.reopen(target);
+        Ok(repair.into_iter().collect())
+    }
+
+    /// Has a repaired log opened again. It is checked then, and other corruption shows again.
+    pub(super) fn reopen(&self, target: &Target) {
+        self.host().change_findings(target.place, |findings| {
+            (findings.refused_in, findings.suspects) = Default::default();
+            findings.integrity.corrupt.clear();
+        });
+        self.node.replicas.reopen(target.place, target.log_dir);
+    }
+
+    /// Says that this replica copies, and then waits until none of its sources does. So two never change their logs at once.
+    async fn announce(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Turn<'_>, Failure> {
+        let deadline = Instant::now() + WAIT_MAX;
+        while Instant::now() < deadline {
+            let turn = self.take_turn(&self.repairs.copying, target.place, WAIT_MAX).await?;
+            let mut is_alone = true;
+            for broker in sources {
+                is_alone &= !self.status_of(&Party::Replica(*broker), target.place).await.is_ok_and(|it| it.is_healing);
+            }
+            if is_alone {
+                return Ok(turn);
+            }
+            drop(turn);
+            self.check_running()?;
+            sleep(PAUSE.mul_f64(rand::random())).await;
+        }
+        Err(Failure::cheap("another replica is being repaired"))
+    }
+
+    /// Returns a sentence about the repair. `None` if no source has anything for a gap, or if there is no source and one is needed.
+    pub(super) async fn mend(
+        self: &Arc<Self>,
+        target: &Target,
+        aim: Aim,
+        reason: String,
+        sources: &[i32],
+    ) -> Result<Option<String>, Failure> {
+        let _turn = self.take_turn(&self.host().rewriting, target.place, WAIT_MAX).await?;
+        let now = self.node.now();
+        if let Some(partition) = &target.partition {
+            self.check_directory(target).await?;
+            partition.with_log(|log| log.close_for_mending(&aim.offsets(), now)).await.map_err(Failure::costly)?;
+            partition.request_commit();
+        }
+        if !sources.is_empty() {
+            self.check_space(target, self.bytes_of(target, &aim, sources).await)?;
+        }
+
+        let (planned, reader, config) = (aim.clone(), Arc::clone(&target.reader), Arc::clone(&target.config));
+        let mending = self.step(move |pace| Mending::plan(&reader, planned, config, now, pace)).await;
+        let mending = match mending {
+            Ok(mending) if sources.is_empty() && mending.needs_source() => return Ok(None),
+            mending => Arc::new(Mutex::new(mending?)),
+        };
+        let finished = self.build(target, &mending, &aim, sources).await;
+        if !matches!(finished, Ok(true)) {
+            crate::env::blocking(|| mending.lock().abandon());
+        }
+        match finished {
+            Ok(true) => {}
+            // A source may still repair what cannot be written again here.
+            Err(_) if sources.is_empty() && self.registration(target.place)?.replicas.len() > 1 => return Ok(None),
+            finished => return finished.map(|_| None),
+        }
+
+        let Mended { offsets, copied_bytes, aside_bytes } = mending.lock().mended().clone();
+        self.host().change_findings(target.place, |it| it.integrity.corrupt.retain(|base, _| !offsets.contains(base)));
+        let sentence = format!(
+            "Broker {} has mended the offsets {} to {} of {}, with {copied_bytes} bytes of other replicas. \
+             milena storage aside lists the {aside_bytes} bytes that it has replaced.",
+            self.node.id,
+            offsets.start,
+            offsets.end - 1,
+            target.name
+        );
+        let blames_disk = matches!(aim, Aim::Damage(_) | Aim::Refused(..) | Aim::Head(_));
+        Ok(Some(self.report(target, offsets, &sentence, &reason, blames_disk)))
+    }
+
+    /// A write to a missing directory would count as a failure of the whole disk.
+    pub(super) async fn check_directory(&self, target: &Target) -> Result<(), Failure> {
+        let Some(partition) = &target.partition else { return Ok(()) };
+        let (dir, directories) = (partition.with_log(|log| log.dir()).await, self.node.replicas.directories());
+        if crate::env::blocking(|| directories.names_in(partition.log_dir(), &dir)).is_empty() {
+            return Err(Failure::cheap(
+                "its directory is missing; restart the broker, and it copies the partition again",
+            ));
+        }
+        Ok(())
+    }
+
+    /// About how much a mending writes.
+    async fn bytes_of(self: &Arc<Self>, target: &Target, aim: &Aim, sources: &[i32]) -> u64 {
+        if !matches!(aim, Aim::Head(_)) {
+            return target.reader.bytes_of_segments(&aim.offsets());
+        }
+        let mut largest = 0;
+        for broker in sources {
+            let status = self.status_of(&Party::Replica(*broker), target.place).await;
+            largest = largest.max(status.map_or(0, |it| it.size_in_bytes));
+        }
+        largest.saturating_sub(target.reader.size_in_bytes())
+    }
+
+    /// Builds the new segments, and swaps them in. Returns false if no source has anything for a gap.
+    async fn build(&self, target: &Target, mending: &Shared, aim: &Aim, sources: &[i32]) -> Result<bool, Failure> {
+        self.check_space(target, target.reader.bytes_of_segments(&aim.offsets()))?;
+        let mut piece: Option<Piece> = None;
+        loop {
+            let (shared, last) = (Arc::clone(mending), piece.take());
+            let advance = move |pace: &mut Pace<'_>| {
+                let mut mending = shared.lock();
+                last.map_or(Ok(()), |piece| mending.fill(&piece))?;
+                mending.advance(pace)
+            };
+            let Some(wanted) = self.step(advance).await? else { break };
+            piece = self.fetch(target, &wanted, sources).await?;
+            if piece.is_none() && !mending.lock().pass_over() {
+                return Err(Failure::costly(format!(
+                    "no other replica has a good copy of offset {}",
+                    wanted.offsets.start
+                )));
+            }
+        }
+        if matches!(aim, Aim::Gaps(_)) && mending.lock().mended().copied_bytes == 0 {
+            return Ok(false);
+        }
+
+        let (shared, reader, name) = (Arc::clone(mending), Arc::clone(&target.reader), target.name.clone());
+        self.step(move |_| shared.lock().finish(&reader, &name)).await?;
+        self.swap_in(target, mending).await.map(|()| true)
+    }
+
+    /// Returns the first piece with some of the wanted offsets. `None` means that every source has answered, and none has any.
+    async fn fetch(&self, target: &Target, wanted: &Wanted, sources: &[i32]) -> Result<Option<Piece>, Failure> {
+        let mut failure = None;
+        for broker in sources {
+            match self.ask_other(*broker, target.place, Ask::Piece(wanted.clone())).await {
+                Ok(Answer::Piece(piece)) if piece.end_offset > wanted.offsets.start => {
+                    self.throttle(target.place, piece.batches.len()).await?;
+                    self.check_space(target, piece.batches.len() as u64)?;
+                    return Ok(Some(piece));
+                }
+                Ok(_) => {}
+                Err(reason) => failure = Some(Failure::costly(format!("broker {broker} gives no batches: {reason}"))),
+            }
+        }
+        failure.map_or(Ok(None), Err)
+    }
+
+    async fn swap_in(&self, target: &Target, mending: &Shared) -> Result<(), Failure> {
+        let Some(partition) = &target.partition else {
+            return crate::env::blocking(|| mending.lock().leave_for_start()).map_err(Failure::costly);
+        };
+        let replacement = partition.with_log(|log| log.mend(&mut mending.lock())).await;
+        partition.request_commit();
+        match replacement.map_err(Failure::costly)? {
+            Replacement::Done(deletion) => self.node.replicas.schedule_deletion(partition.log_dir(), deletion),
+            Replacement::Outdated => return Err(Failure::costly("the log has changed meanwhile")),
+        }
+        Ok(())
+    }
+}

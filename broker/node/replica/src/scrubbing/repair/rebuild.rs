@@ -1,0 +1,222 @@
+//! Rebuilds a compacted log: the replica copies the whole log of one source beside its own, and then exchanges the directories.
+//!
+//! The source verifies each batch, and its cleaner waits. Any change of its log ends the copy, and the next attempt begins again.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::scrub::ScrubError;
+use milena_storage::{OpenLog, Rebuild};
+use uuid::Uuid;
+
+use super::{Failure, Target};
+use crate::scrubbing::api::{Answer, Ask, Status};
+use crate::scrubbing::compare::Party;
+use crate::scrubbing::scrubber::Scrubber;
+use crate::scrubbing::serve::PIECE_BYTES;
+
+/// How often the copy catches up with new records before the replica pauses for the last of them.
+const ROUNDS_MAX: usize = 10;
+
+/// A copy under way.
+struct Copying<'a> {
+    scrubber: &'a Arc<Scrubber>,
+    target: &'a Target,
+    source: i32,
+    hold: u64,
+    /// `None` while a thread works on it.
+    copy: Option<Rebuild>,
+    next_offset: Offset,
+    keys_end: Offset,
+}
+
+impl Drop for Copying<'_> {
+    fn drop(&mut self) {
+        crate::env::blocking(|| self.copy = None);
+    }
+}
+
+impl Scrubber {
+    /// Returns a sentence about the repair.
+    pub(super) async fn rebuild(
+        self: &Arc<Self>,
+        target: &Target,
+        source: i32,
+        reason: &str,
+    ) -> Result<String, Failure> {
+        self.check_directory(target).await?;
+        let hold = rand::random();
+        let mut copying = Copying { scrubber: self, target, source, hold, copy: None, next_offset: 0, keys_end: 0 };
+        self.check_space(target, copying.status().await?.size_in_bytes)?;
+        let blames_disk =
+            self.host().integrity.of(target.place, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
+
+        let note = format!("a copy of the log of broker {source} has replaced it, because {reason}");
+        let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
+        let sentence = format!(
+            "Broker {} has rebuilt {} from the log of broker {source}. Its old log is quarantined as {}.",
+            self.node.id,
+            target.name,
+            old.display()
+        );
+        Ok(self.report(target, status.log_start_offset..status.log_end_offset, &sentence, reason, blames_disk))
+    }
+
+    pub(super) fn to_rebuild(&self, target: &Target) -> Result<(OpenLog, Uuid), Failure> {
+        let open = self.node.replicas.to_rebuild(target.place, target.log_dir);
+        Ok((open.ok_or_else(|| Failure::cheap("its log dir is offline"))?, Uuid::from_u128(rand::random())))
+    }
+
+    /// Lets a synced copy take the place of the log: see [`Partition::replace_log`](crate::replica::partition::Partition::replace_log).
+    /// Returns the path of the old log.
+    pub(super) async fn exchange(
+        &self,
+        target: &Target,
+        copy: Rebuild,
+        (leader_epoch, high_watermark): (Option<LeaderEpoch>, Offset),
+        note: &str,
+    ) -> Result<PathBuf, Failure> {
+        let (replicas, registration) = (&self.node.replicas, self.registration(target.place)?);
+        let Some(partition) = &target.partition else {
+            if leader_epoch.is_some_and(|epoch| epoch != registration.leader_epoch) {
+                return Err(Failure::costly("the leader has changed meanwhile"));
+            }
+            let replace = || replicas.replace_refused((&target.name, target.log_dir), copy, high_watermark, note);
+            return crate::env::blocking(replace).map_err(Failure::costly);
+        };
+
+        let replaced =
+            partition.replace_log(copy, (leader_epoch, high_watermark), note, || replicas.write_bounds(partition));
+        let old =
+            replaced.await.map_err(|error| Failure::costly(format!("the copy cannot replace its log: {error}")))?;
+        // After a crash, the old high watermark could cover records that are not committed.
+        crate::env::blocking(|| replicas.directories().write_checkpoints(partition.log_dir(), &replicas.all()));
+        Ok(old)
+    }
+
+    /// The findings were those of the old log.
+    pub(super) async fn after_exchange(&self, target: &Target, keeps_divergence: bool) {
+        self.host().change_findings(target.place, |findings| {
+            let integrity = &mut findings.integrity;
+            integrity.difference = integrity.difference.filter(|_| keeps_divergence && !integrity.may_replicate());
+            integrity.corrupt.clear();
+            findings.suspects.clear();
+        });
+        if target.partition.is_none() {
+            self.reopen(target);
+        }
+        self.store_integrity().await;
+    }
+}
+
+impl Copying<'_> {
+    /// Returns the path of the old log, and how the source stood in the end.
+    async fn run(&mut self, note: &str) -> Result<(PathBuf, Status), Failure> {
+        let (scrubber, target, first) = (self.scrubber, self.target, self.status().await?);
+        let Answer::Start(start, producers) = self.ask(Ask::Start(self.hold)).await? else {
+            return Err(Failure::cheap(format!("broker {} does not say where its log begins", self.source)));
+        };
+        let (open, unique) = scrubber.to_rebuild(target)?;
+        self.copy = Some(scrubber.step(move |_| Rebuild::begin(open, unique, start, &producers).map_err(unfit)).await?);
+        self.next_offset = start;
+
+        // Only the records that were there are throttled, so the copy catches up with any producer that replication keeps up with.
+        self.copy_up_to(first.log_end_offset, true).await?;
+        for _ in 0..ROUNDS_MAX {
+            if self.catch_up().await?.1 <= PIECE_BYTES {
+                break;
+            }
+        }
+
+        // The replica acknowledges nothing more, so the end of the leader's log is beyond all that it has acknowledged.
+        let _paused = target.partition.as_ref().map(|partition| partition.pause_fetches());
+        let registration = scrubber.registration(target.place)?;
+        let (last, _) = self.catch_up().await?;
+        let has_all = if registration.has_leader() {
+            last.leads_in == Some(registration.leader_epoch)
+        } else {
+            self.contains_offline_log().await?
+        };
+        let copy = self.copy.take().filter(|_| has_all);
+        let copy =
+            copy.ok_or_else(|| Failure::costly(format!("broker {} may lack records of this replica", self.source)))?;
+
+        let old = scrubber.exchange(target, copy, (Some(registration.leader_epoch), last.high_watermark), note).await?;
+        scrubber.after_exchange(target, false).await;
+        Ok((old, last))
+    }
+
+    /// Copies up to the present end of the source, and syncs. Also returns the bytes.
+    async fn catch_up(&mut self) -> Result<(Status, usize), Failure> {
+        let status = self.status().await?;
+        let bytes = self.copy_up_to(status.log_end_offset, false).await?;
+        // Without a piece, nothing has shown yet that the status is that of the same log.
+        self.ask(Ask::Renew(self.hold)).await?;
+        let (keys_end, now) = (self.keys_end, self.scrubber.node.now());
+        self.change(move |copy| copy.sync(status.log_start_offset, keys_end, now).map_err(unfit)).await?;
+        Ok((status, bytes))
+    }
+
+    async fn copy_up_to(&mut self, end: Offset, is_throttled: bool) -> Result<usize, Failure> {
+        let (scrubber, mut copied) = (self.scrubber, 0);
+        while self.next_offset < end {
+            let wanted = if is_throttled { scrubber.piece_bytes() } else { PIECE_BYTES };
+            let piece = match self.ask(Ask::Copy(self.hold, self.next_offset..end, wanted)).await? {
+                Answer::Piece(piece) if piece.end_offset > self.next_offset => piece,
+                _ => return Err(Failure::costly(format!("broker {} gives no batches", self.source))),
+            };
+            let (bytes, now) = (piece.batches.len(), scrubber.node.now());
+            scrubber.check_space(self.target, bytes as u64).map_err(|failure| Failure::costly(failure.reason))?;
+            (self.next_offset, self.keys_end) = (piece.end_offset, piece.keys_end);
+            self.change(move |copy| copy.append(&piece.batches, now).map_err(unfit)).await?;
+
+            copied += bytes;
+            if is_throttled {
+                scrubber.throttle(self.target.place, bytes).await?;
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Without a leader, the copy must have the last record of a log that does not change any more.
+    async fn contains_offline_log(&self) -> Result<bool, Failure> {
+        let (old, Some(copy)) = (&self.target.reader, self.copy.as_ref().map(Rebuild::reader)) else {
+            return Ok(false);
+        };
+        let end = match &self.target.partition {
+            Some(partition) if partition.is_offline() => old.log_end_offset(),
+            Some(_) => return Ok(false),
+            None => self.scrubber.end_of_refused(self.target).await?,
+        };
+        let epoch = old.epoch_for_offset(end - 1);
+        Ok(copy.log_end_offset() >= end && epoch.is_some() && copy.epoch_for_offset(end - 1) == epoch)
+    }
+
+    async fn change(
+        &mut self,
+        change: impl FnOnce(&mut Rebuild) -> Result<(), ScrubError> + Send + 'static,
+    ) -> Result<(), Failure> {
+        let mut copy = self.copy.take();
+        self.copy = self.scrubber.step(move |_| copy.as_mut().map_or(Ok(()), change).map(|()| copy)).await?;
+        Ok(())
+    }
+
+    async fn status(&self) -> Result<Status, Failure> {
+        let status = self.scrubber.status_of(&Party::Replica(self.source), self.target.place).await;
+        let status = status.map_err(Failure::cheap)?;
+        if status.may_give_log {
+            Ok(status)
+        } else {
+            Err(Failure::cheap(format!("broker {} is not complete", self.source)))
+        }
+    }
+
+    async fn ask(&self, ask: Ask) -> Result<Answer, Failure> {
+        self.scrubber.ask(self.source, self.target.place, ask).await.map_err(Failure::costly)
+    }
+}
+
+pub(super) fn unfit(error: impl ToString) -> ScrubError {
+    ScrubError::Unfit(error.to_string())
+}
