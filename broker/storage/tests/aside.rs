@@ -1,5 +1,6 @@
 //! What a recovery or a truncation cuts from a log, and what it keeps.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -100,26 +101,46 @@ fn a_truncation_that_keeps_loses_no_record_to_a_kill() {
     }
 }
 
-/// A follower would continue a log that has only its oldest records, or that is empty at a later offset.
+/// The operator has given up records that this replica still has.
 #[test]
-fn a_kill_while_all_is_set_aside_leaves_the_newest_records_or_none() {
-    for after in 0.. {
-        let disk = SimDisk::new(1);
-        let opener = killed(&disk);
-        let mut log = opener.open();
-        log.roll(NOW).unwrap();
-        disk.fail_after(after, Fault::Stop);
-        let is_done = log.set_all_aside(NOW, Reason::Replication).is_ok();
-        disk.crash(Crash::Process);
+fn a_kill_while_the_start_is_raised_loses_no_record() {
+    for offset in 0..=6 {
+        for after in 0.. {
+            let disk = SimDisk::new(1);
+            let opener = killed(&disk);
+            let mut log = opener.open();
+            disk.fail_after(after, Fault::Stop);
+            let is_done = log.start_keeping(offset, NOW, Reason::Replication).is_ok();
+            if is_done {
+                assert_eq!(offsets(&log), (offset..6).collect::<Vec<_>>());
+                assert_eq!(offsets_aside(&disk).into_iter().collect::<BTreeSet<_>>(), (0..offset).collect());
+            }
+            disk.crash(Crash::Process);
 
-        let log = opener.open();
-        assert_eq!([offsets_aside(&disk), offsets(&log)].concat(), [0, 1, 2, 3, 4, 5], "{after}");
-        assert_eq!(log.log_end_offset(), if offsets(&log).is_empty() { 0 } else { 6 }, "{after}");
-        if is_done {
-            assert_eq!(log.log_end_offset(), 0);
-            break;
+            let log = opener.open();
+            let (aside, kept) = (offsets_aside(&disk), offsets(&log));
+            assert_eq!(aside.iter().chain(&kept).copied().collect::<BTreeSet<_>>(), (0..6).collect(), "{after}");
+            assert!(log.log_start_offset() <= offset && log.log_end_offset() == 6, "{offset}, {after}");
+            if is_done {
+                assert_eq!(log.reader().lost_from(), None, "{offset}");
+                break;
+            }
         }
     }
+}
+
+#[test]
+fn a_raised_start_keeps_the_whole_batch_in_which_it_lies_and_waits_for_room() {
+    let disk = SimDisk::new(1);
+    let mut log = Opener::sim(&disk).open();
+    (0..3).for_each(|_| _ = append(&mut log, &["a", "b"]));
+    disk.leave_room(Some(60));
+    log.start_keeping(3, NOW, Reason::Replication).unwrap_err();
+    assert_eq!((offsets(&log).len(), offsets_aside(&disk), log.is_offline()), (6, vec![], false));
+
+    disk.leave_room(None);
+    log.start_keeping(3, NOW, Reason::Replication).unwrap();
+    assert_eq!((offsets(&log), offsets_aside(&disk)), (vec![3, 4, 5], vec![0, 1, 2, 3]));
 }
 
 #[test]

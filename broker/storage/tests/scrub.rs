@@ -11,7 +11,7 @@ use milena_protocol::record_batch::{batches, set_base_offset};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, TopicPartition};
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::scrub::{Aim, ClosedLog, Digest, Mending, Method, Question, ScrubError};
+use milena_storage::scrub::{Aim, ClosedLog, Digest, KeyTable, Mending, Method, Question, ScrubError};
 use milena_storage::{
     AppendOrigin, CleanupPolicy, Disk, Log, LogDir, LogReader, OsDisk, Reason, Replacement, SimDisk, aside,
 };
@@ -87,7 +87,6 @@ impl Replica {
         self.log.close_for_mending(&aim.offsets(), NOW).map_err(|error| text(&error))?;
         let built = build(&self.log.reader(), aim, &self.opener, source).map_err(|error| text(&error))?;
         let Some(mut mending) = built else { return Ok(false) };
-        self.log.mark_dirty(mending.mended().offsets.start);
         match self.log.mend(&mut mending).inspect_err(|_| mending.abandon()).map_err(|error| text(&error))? {
             Replacement::Done(deletion) => deletion.execute(&self.disk).map(|()| true).map_err(|error| text(&error)),
             Replacement::Outdated => Err("outdated".to_owned()),
@@ -104,8 +103,14 @@ impl Replica {
     fn mend_refused(&mut self, aim: Aim, source: &Replica) {
         assert!(self.opener.try_open().is_err());
         let (dir, is_compacted) = (self.opener.dir.clone(), self.opener.first_dirty_offset.is_some());
-        let closed =
-            ClosedLog { dir, log_start_offset: 0, log_end_offset: None, is_compacted, keys_end: 0, stop_offset: None };
+        let closed = ClosedLog {
+            dir,
+            log_start_offset: 0,
+            log_end_offset: None,
+            is_compacted,
+            first_dirty_offset: None,
+            stop_offset: None,
+        };
         let log_dir =
             LogDir::open(Arc::new(self.disk.clone()), Arc::clone(&self.opener.descriptors), Path::new("/data"));
         let reader = log_dir.unwrap().read_closed(&closed).unwrap();
@@ -333,29 +338,28 @@ fn every_damage_is_healed_or_shows_as_a_difference() {
     assert!(healed as u64 > 3 * SEEDS, "{healed}");
 }
 
+/// A repair copied an old value from a replica that had lost its tombstone, and the deleted key came back.
 #[test]
-fn a_compacted_log_heals_from_a_replica_that_is_ahead_or_behind() {
-    for seed in 0..2 * SEEDS {
-        let (mut replica, mut source, mut random) = pair(seed, true);
+fn a_compacted_log_takes_no_batch_of_another_replica() {
+    let (mut replica, source, _) = pair(1, true);
+    replica.change(&replica.files("log")[0], |bytes| bytes[65] ^= 1);
+    assert!(replica.mend(Aim::Damage(0), &source).unwrap_err().contains("the log is compacted"));
+}
+
+#[test]
+fn a_compacted_log_mends_its_indexes_without_a_source() {
+    for seed in 0..SEEDS {
+        let (mut replica, source, mut random) = pair(seed, true);
         if seed % 2 == 0 {
             replica.clean();
-        } else {
-            source.clean();
         }
-        let table = source.table();
-        damage(&replica, &mut random);
-        assert!(replica.heal(&source), "seed {seed}");
+        let path = replica.files(["index", "timeindex", "txnindex"][seed as usize % 3]).swap_remove(0);
+        replica.change(&path, |bytes| *bytes.last_mut().unwrap() ^= 1 << random.random_range(0..8));
+        assert!(replica.heal(&Replica::new(1_000, true)), "seed {seed}");
 
-        // A damaged offset may fit into a gap.
-        if replica.live_keys().sums != source.live_keys().sums {
-            prefer(&mut replica, &source);
-        }
         assert_eq!(replica.live_keys().damage, [], "seed {seed}");
-        assert_eq!(replica.table(), table, "seed {seed}");
-        replica.log.flush(NOW).unwrap();
-        replica.clean();
         replica.reopen(Crash::Process);
-        assert_eq!(replica.table(), table, "seed {seed}");
+        assert_eq!(replica.table(), source.table(), "seed {seed}");
         assert_eq!(replica.live_keys().sums, source.live_keys().sums, "seed {seed}");
     }
 }
@@ -476,9 +480,13 @@ fn keys_that_a_longer_log_has_replaced_do_not_count() {
         |replica: &Replica, question: &Question| replica.log.reader().digest(question, 9, &mut |_| true).unwrap();
 
     let replaced = digest(&new, &Question { offsets: 3..6, ..question(0, Method::Keys) }).keys;
-    let of_old = old.log.reader().digest_without(&live(3), &replaced, 9, &mut |_| true).unwrap();
-    assert_eq!((replaced.len(), &of_old.sums), (3, &digest(&new, &live(6)).sums));
-    assert_eq!(live(3).differences(&of_old, &digest(&lacking, &live(6))), std::slice::from_ref(&(2..3)));
+    for keys_max in [1, 9] {
+        let mut table = KeyTable::new(&old.log.reader(), keys_max, 1);
+        table.replace(replaced.iter().copied()).unwrap();
+        let of_old = old.log.reader().digest_with(&live(3), table, &mut |_| true).unwrap();
+        assert_eq!((replaced.len(), &of_old.sums), (3, &digest(&new, &live(6)).sums));
+        assert_eq!(live(3).differences(&of_old, &digest(&lacking, &live(6))), std::slice::from_ref(&(2..3)));
+    }
 }
 
 #[test]
@@ -497,23 +505,9 @@ fn a_log_that_a_start_refuses_is_mended_for_the_next_one() {
 }
 
 #[test]
-fn a_refused_compacted_log_gets_no_hole_after_its_recovery_point() {
-    let (mut replica, source, _) = pair(1, true);
-    let path = replica.files("log").swap_remove(1);
-    let recovery_point = batches(&replica.disk.bytes(&path).unwrap()).flatten().nth(3).unwrap().header().base_offset;
-    replica.change(&path, |bytes| bytes[100..].fill(0));
-    (replica.opener.recovery_point, replica.opener.first_dirty_offset) = (recovery_point, Some(0));
-    replica.disk.crash(Crash::Process);
-
-    replica.mend_refused(Aim::Refused(recovery_point - 1, recovery_point), &source);
-    assert!(replica.bytes() == source.bytes());
-}
-
-#[test]
 fn an_error_at_any_step_of_a_mending_loses_nothing() {
     for operation in 0.. {
-        // In a compacted log, a lost segment would be no damage.
-        let (mut replica, source, _) = pair(1, true);
+        let (mut replica, source, _) = pair(1, false);
         replica.change(&replica.files("log")[0], |bytes| bytes[65] ^= 1);
         replica.disk.fail_after(operation, Fault::Broken);
         let is_done = replica.mend(Aim::Damage(0), &source).is_ok();

@@ -16,7 +16,7 @@ fn lose_head(replica: &mut Replica) -> Offset {
 #[test]
 fn lost_oldest_segments_come_back_although_the_power_fails_at_any_step() {
     for operation in 0.. {
-        let (mut replica, source, _) = pair(operation, operation % 2 == 0);
+        let (mut replica, source, _) = pair(operation, false);
         assert!(lose_head(&mut replica) > 0);
         replica.disk.fail_after(operation, Fault::Stop);
         let is_done = replica.mend(Aim::Head(0), &source).is_ok();
