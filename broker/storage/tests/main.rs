@@ -19,6 +19,7 @@ mod moving;
 mod no_descriptors;
 mod old_formats;
 mod producers;
+mod rebuild;
 mod repair;
 mod scrub;
 mod side_files;

@@ -1,6 +1,7 @@
 //! Replicas of one log are compared, damaged, and mended from each other.
 
 mod lost_head;
+mod vanished;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -162,7 +163,7 @@ fn build(reader: &LogReader, aim: Aim, opener: &Opener, source: &Replica) -> Res
 }
 
 /// Batches with keys, tombstones, and transactions that have all ended, in several leader epochs.
-fn history(random: &mut StdRng) -> Vec<u8> {
+pub(crate) fn history(random: &mut StdRng) -> Vec<u8> {
     let mut log = Replica::new(1 << 20, false).log;
     let (mut open, mut sequences) = ([false; 3], [0; 3]);
     let end = |log: &mut Log, producer: usize, is_abort: bool, epoch: i32| {
@@ -267,7 +268,7 @@ fn compaction_does_not_change_the_live_keys() {
     }
 }
 
-fn keyed(key: &str, value: Option<&str>) -> bytes::BytesMut {
+pub(crate) fn keyed(key: &str, value: Option<&str>) -> bytes::BytesMut {
     let mut builder = BatchBuilder::new();
     builder.append(NOW, Some(key.as_bytes()), value.map(str::as_bytes), []);
     builder.build().unwrap()
@@ -282,6 +283,49 @@ fn keys_that_do_not_fit_into_memory_give_the_same_digest() {
         let question = question(end, Method::LiveKeys { end, keyless_from: 0, is_thorough });
         assert_eq!(replica.log.reader().digest(&question, 3, &mut |_| true).unwrap().sums, replica.live_keys().sums);
     }
+}
+
+/// With more keys than the table held, each class of keys took another pass over the log.
+#[test]
+fn keys_that_do_not_fit_into_memory_take_no_further_pass() {
+    let mut replica = Replica::new(50_000, true);
+    for index in 0..6_000 {
+        let value = format!("{index}");
+        let batch = keyed(&format!("key-{}", index * 7 % 4_000), (index % 9 > 0).then_some(&value));
+        append_batch(&mut replica.log, batch).unwrap();
+        if index == 3_000 {
+            replica.log.flush(NOW).unwrap();
+            replica.clean();
+        }
+    }
+    let (reader, files) = (replica.log.reader(), replica.disk.files().into_keys().collect::<Vec<_>>());
+
+    for is_thorough in [false, true] {
+        let question = question(6_000, Method::LiveKeys { end: 6_000, keyless_from: 0, is_thorough });
+        let in_memory = reader.digest(&question, 10_000, &mut |_| true).unwrap();
+        // The longest runs need more than one read of the merge.
+        for keys_max in [1, 40, 1_500] {
+            let mut read = 0;
+            let mut count = |bytes| {
+                read += bytes as u64;
+                true
+            };
+            assert_eq!(reader.digest(&question, keys_max, &mut count).unwrap(), in_memory, "{keys_max}");
+            let size = reader.size_in_bytes();
+            assert!((size..size * 3 / 2).contains(&read), "{read} of {size} bytes with {keys_max} keys in memory");
+        }
+    }
+    assert_eq!(replica.disk.files().into_keys().collect::<Vec<_>>(), files);
+}
+
+#[test]
+fn a_full_disk_fails_only_a_digest_that_needs_a_file() {
+    let (replica, ..) = pair(1, true);
+    let end = replica.log.log_end_offset();
+    let question = question(end, Method::LiveKeys { end, keyless_from: 0, is_thorough: true });
+    replica.disk.fail_after(0, Fault::FullOfData);
+    assert!(matches!(replica.log.reader().digest(&question, 3, &mut |_| true), Err(ScrubError::Read(_))));
+    assert_eq!(replica.live_keys().damage, []);
 }
 
 #[test]
@@ -354,7 +398,9 @@ fn a_compacted_log_mends_its_indexes_without_a_source() {
             replica.clean();
         }
         let path = replica.files(["index", "timeindex", "txnindex"][seed as usize % 3]).swap_remove(0);
-        replica.change(&path, |bytes| *bytes.last_mut().unwrap() ^= 1 << random.random_range(0..8));
+        // A position, a timestamp or a producer. A wrong last offset would look like a segment that has lost its end.
+        replica.change(&path, |bytes| bytes[7] ^= 1 << random.random_range(0..8));
+        assert_ne!(replica.live_keys().damage, [], "seed {seed}");
         assert!(replica.heal(&Replica::new(1_000, true)), "seed {seed}");
 
         assert_eq!(replica.live_keys().damage, [], "seed {seed}");

@@ -324,6 +324,7 @@ impl Log {
         self.log_start_offset = self.log_start_offset.min(end);
         self.lost_from = self.lost_from.filter(|_| self.log_start_offset < end);
         self.high_watermark = self.high_watermark.min(end);
+        self.forget_truncated_holes()?;
 
         while let Some(&offset) = self.snapshots.last().filter(|offset| **offset > end) {
             self.remove_snapshot(offset)?;

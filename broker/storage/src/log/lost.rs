@@ -53,13 +53,26 @@ impl Log {
     /// # Errors
     /// Those of the disk.
     pub fn give_up_vanished(&mut self) -> Result<(), StorageError> {
-        for base_offset in self.reader.view().vanished.iter().flat_map(|it| it.iter()) {
-            for path in [INDEX, TIME_INDEX, TRANSACTION_INDEX].map(|suffix| self.place.path(*base_offset, suffix)) {
+        self.forget_vanished(|_| true)
+    }
+
+    /// Forgets the vanished segments whose holes a truncation has removed.
+    pub(super) fn forget_truncated_holes(&self) -> Result<(), StorageError> {
+        let bases = self.segments[0].base_offset() + 1..self.active().base_offset();
+        self.forget_vanished(|base_offset| !bases.contains(&base_offset))
+    }
+
+    fn forget_vanished(&self, is_forgotten: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
+        let Some(vanished) = self.reader.view().vanished else { return Ok(()) };
+        let (forgotten, kept): (Vec<Offset>, Vec<Offset>) = vanished.iter().partition(|base| is_forgotten(**base));
+        // A log that starts anew may have a segment with that name.
+        for base_offset in forgotten.into_iter().filter(|base| *base != self.active().base_offset()) {
+            for path in [INDEX, TIME_INDEX, TRANSACTION_INDEX].map(|suffix| self.place.path(base_offset, suffix)) {
                 removal::remove_file(self.place.disk(), &path, Reason::NoRecords)
                     .map_err(DiskError::new("remove", &path))?;
             }
         }
-        self.reader.publish(|view| view.vanished = None);
+        self.reader.publish(|view| view.vanished = (!kept.is_empty()).then(|| kept.into()));
         Ok(self.sync_dir()?)
     }
 }

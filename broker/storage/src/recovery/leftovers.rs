@@ -9,6 +9,8 @@
 //! Only names change and only whole files go; stopping in the middle and beginning again ends the same. Source: `LogLoader.load`,
 //! `removeTempFilesAndCollectSwapFiles`.
 
+use std::collections::BTreeSet;
+
 use milena_protocol::types::Offset;
 
 use super::Loader;
@@ -99,13 +101,14 @@ impl Loader<'_> {
         }
 
         if let Some((first, end)) = replaced {
-            // The last old segments may have left only indexes, which would look like a loss.
-            let logs = listing.iter().filter_map(|entry| parse_offset(entry.name.strip_suffix(LOG)?));
-            let end = logs.filter(|base| *base >= end).min().unwrap_or(end);
+            // Old segments after the last batch of the new one may have left only indexes, which would look like a loss.
+            let logs: BTreeSet<Offset> =
+                listing.iter().filter_map(|entry| parse_offset(entry.name.strip_suffix(LOG)?)).collect();
+            let is_replaced = |base: Offset| base >= first && (base < end || !logs.contains(&base));
             for entry in listing.iter().filter(|entry| !swaps.contains(&entry.name)) {
                 let is_segment_file =
                     [LOG, INDEX, TIME_INDEX, TRANSACTION_INDEX].iter().any(|suffix| entry.name.ends_with(suffix));
-                if is_segment_file && base_offset_of(&entry.name).is_some_and(|base| (first..end).contains(&base)) {
+                if is_segment_file && base_offset_of(&entry.name).is_some_and(is_replaced) {
                     self.remove_for(&entry.name, Reason::Compaction)?;
                 }
             }
