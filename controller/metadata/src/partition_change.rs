@@ -37,7 +37,7 @@ pub struct Fallback {
     pub unreported: Vec<i32>,
     /// Leads in any election, even if an absent replica is still in sync or eligible.
     pub witnessed: Option<i32>,
-    /// Leads in an unclean election. Without it the first acceptable replica does.
+    /// Leads in an unclean election. Without it the first acceptable replica does, a complete one if possible.
     pub unclean: Option<i32>,
 }
 
@@ -292,8 +292,9 @@ impl<'a> PartitionChange<'a> {
         if let Some(leader) = best.filter(|_| self.empties_isr() && target_elr.is_empty()).or(witnessed) {
             return Elected { leader, unclean: true };
         }
+        let first = || replicas.iter().copied().filter(|id| acceptable(*id)).min_by_key(|id| !is_complete(id));
         if self.election == Election::Unclean
-            && let Some(leader) = unclean.or_else(|| replicas.iter().copied().find(|id| acceptable(*id)))
+            && let Some(leader) = unclean.or_else(first)
         {
             return Elected { leader, unclean: true };
         }

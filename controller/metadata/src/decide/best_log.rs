@@ -42,6 +42,8 @@ struct Candidate<'a> {
     may_have_all_committed: bool,
     /// A reassignment is adding it, and it has never been in sync.
     is_newcomer: bool,
+    /// It is not recorded as incomplete. That decides only between equal logs, since a shorter log would lose records for good.
+    is_complete: bool,
 }
 
 impl Candidate<'_> {
@@ -98,6 +100,7 @@ impl<'a> Candidates<'a> {
             had_all_committed: had_all_committed(*id),
             may_have_all_committed: partition.counts_on(*id),
             is_newcomer: image.features.remembers_replicas() && partition.is_newcomer(*id),
+            is_complete: !partition.integrity.incomplete.contains(id),
         };
         // A broker that Kafka left out of sync may be gone for good, so no election waits for its report.
         let is_awaited = |id: &&i32| {
@@ -158,13 +161,16 @@ impl<'a> Candidates<'a> {
         }
 
         let highest = ranked.iter().map(|(_, rank)| rank).max()?;
+        let able = ranked.iter().filter(|(replica, rank)| rank == highest && replica.may_lead());
+        let first = able.map(|(replica, _)| replica).min_by_key(|replica| !replica.is_complete);
         // Among equal logs the last leader wins, as in Kafka. It reports while it is still fenced, so the election waits for it.
         if let Some(leader) = self.last_leader().filter(|leader| self.rank(leader).as_ref() == Some(highest))
             && leader.is_directory_online
+            && (leader.is_complete || first.is_none_or(|first| !first.is_complete))
         {
             return leader.is_active.then_some(leader.id);
         }
-        ranked.iter().find(|(replica, rank)| rank == highest && replica.may_lead()).map(|(replica, _)| replica.id)
+        first.map(|replica| replica.id)
     }
 
     /// Returns the replica to elect although others are absent, if there are enough witnesses.
@@ -186,7 +192,7 @@ impl<'a> Candidates<'a> {
         let vouched = &witnesses().max_by_key(|witness| self.rank(witness))?.report?.tail;
         let containing =
             self.replicas.iter().filter(|it| it.report.is_some_and(|report| report.tail.contains(vouched)));
-        let order = |it: &&Candidate<'_>| (self.rank(it), self.is_witness(it), it.may_lead());
+        let order = |it: &&Candidate<'_>| (self.rank(it), self.is_witness(it), it.may_lead(), it.is_complete);
         containing.rev().max_by_key(order).filter(|best| best.may_lead()).map(|best| best.id)
     }
 
@@ -206,7 +212,7 @@ impl<'a> Candidates<'a> {
     fn best_available(&self) -> Option<i32> {
         let order = |replica: &&Candidate<'_>| {
             let is_silent_last_leader = replica.report.is_none() && Some(replica.id) == self.last_leader;
-            (!replica.has_lost_all(), is_silent_last_leader, self.rank(replica))
+            (!replica.has_lost_all(), is_silent_last_leader, self.rank(replica), replica.is_complete)
         };
         // `max_by_key` returns the last of equal replicas, so the reversed order prefers the first.
         self.replicas.iter().rev().filter(|replica| replica.may_lead()).max_by_key(order).map(|replica| replica.id)

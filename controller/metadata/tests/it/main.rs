@@ -23,6 +23,8 @@ mod features;
 #[cfg(test)]
 mod image;
 #[cfg(test)]
+mod integrity;
+#[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
 mod mirror_acls;

@@ -62,6 +62,8 @@ fn check(isr: &[i32], reports: &[Report], expected: i32) {
         outage.0.image = MetadataImage::from_records(&snapshot, 0, 1);
         let partition = outage.partition();
         assert_eq!(partition.partial_election_epoch, if partition.has_leader() { partition.leader_epoch } else { -1 });
+        let unreported = (1..=4).filter(|id| partition.has_leader() && reports.iter().all(|it| it.0 != *id));
+        assert_eq!(partition.integrity.passed_over, unreported.collect::<Vec<_>>());
     }
 }
 
@@ -70,6 +72,16 @@ fn one_synced_witness_is_enough() {
     check(&[1, 2, 3], &[log(2, 10, Synced)], 2);
     check(&[1, 2, 3], &[log(2, 10, Synced), log(3, 12, Intact)], 3);
     check(&[1, 2], &[log(3, 10, Synced)], NO_LEADER);
+}
+
+#[test]
+fn of_equal_witnesses_a_complete_one_leads() {
+    for mut outage in outages(&[1, 2, 3]) {
+        (2..=3).for_each(|id| outage.restart(id));
+        outage.report_integrity(2, false, 0..0);
+        let mut at = |sessions| outage.report_at(SESSION * sessions, &[log(2, 10, Synced), log(3, 10, Synced)], None);
+        assert_eq!([at(1), at(2)], [NO_LEADER, 3]);
+    }
 }
 
 #[test]
