@@ -1,4 +1,4 @@
-//! Moves partitions about while nodes break: a replica goes, and may come back at once.
+//! Moves partitions about while nodes break: a replica goes and may come back at once, and a move may be cancelled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +59,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             tokio::time::sleep(Duration::from_millis(rand::random_range(0..ABSENCE_MS_MAX))).await;
             assign(&mut client, partition, &all).await;
         }
+        if rand::random_ratio(1, 3) {
+            tokio::time::sleep(
+                Duration::from_millis(rand::random_range(0..ABSENCE_MS_MAX)) / rand::random_range(1..20),
+            )
+            .await;
+            reassign(&mut client, partition, None).await;
+        }
     }
 }
 
@@ -110,8 +117,14 @@ pub(crate) async fn elect_preferred(client: &mut Client, (name, partition): (&st
     tracing::info!("the preferred replica of {name}-{partition} leads: {}", answer.is_ok());
 }
 
-pub(crate) async fn assign(client: &mut Client, (name, partition): (&str, i32), replicas: &[BrokerId]) {
-    let row = ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas.to_vec()));
+pub(crate) async fn assign(client: &mut Client, partition: (&str, i32), replicas: &[BrokerId]) {
+    reassign(client, partition, Some(replicas)).await;
+}
+
+/// Without replicas, it cancels the move.
+async fn reassign(client: &mut Client, (name, partition): (&str, i32), replicas: Option<&[BrokerId]>) {
+    let row =
+        ReassignablePartition::default().with_partition_index(partition).with_replicas(replicas.map(<[_]>::to_vec));
     let topic = ReassignableTopic::default().with_name(topic_name(name)).with_partitions(vec![row]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let answer: std::io::Result<AlterPartitionReassignmentsResponse> =

@@ -92,11 +92,14 @@ fn draw(seed: u64, choice: &Choice) -> (World, World) {
     if World::draw(seed, &choice).has(Kind::Compaction) {
         choice.without.push(Kind::Clock);
     }
-    if World::draw(seed, &choice).has(Kind::Standby) {
-        choice.without.push(Kind::Tiering);
-        return (World::draw(seed, &choice), World::draw(seed ^ (1 << 62), &choice).with(Kind::Compaction));
-    }
-    (World::draw(seed, &choice), World::draw(seed ^ (1 << 62), &choice))
+    let has_standby = World::draw(seed, &choice).has(Kind::Standby);
+    choice.without.extend(has_standby.then_some(Kind::Tiering));
+    let source = World::draw(seed, &choice);
+
+    // The observer would take corrupt bytes for a wrong copy.
+    choice.without.push(Kind::Damage);
+    let copy = World::draw(seed ^ (1 << 62), &choice);
+    (source, if has_standby { copy.with(Kind::Compaction) } else { copy })
 }
 
 fn simulate(pair: &Pair, clients: &mut Host) -> Result<(), String> {

@@ -17,12 +17,13 @@ static DIGEST: Mutex<Option<DefaultHasher>> = Mutex::new(None);
 /// The nodes that have logged a damaged segment.
 static DAMAGED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 static WITH_STRAYS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
-/// The first line in which a scrub or a proof has found something wrong.
+/// The first line in which a scrub, a repair or the check of an old log has found something wrong.
 static ALARM: Mutex<Option<String>> = Mutex::new(None);
-const ALARMS: [&str; 5] = [
+const ALARMS: [&str; 6] = [
     "A scrub has found damage",
     "differ, and nothing was changed",
-    "has damage that cannot be repaired",
+    "cannot be repaired yet",
+    "has rebuilt",
     "has mended the offsets",
     "has other records at the offsets",
 ];

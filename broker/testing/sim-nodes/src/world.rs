@@ -117,7 +117,8 @@ pub(crate) enum Kind {
     Restores,
     /// Leaders verify their partitions four times a minute.
     Scrubs,
-    /// A disk flips a bit, zeroes a block, loses a segment or has a hole, or the store loses an object. It brings `scrubs`.
+    /// A disk flips bits, zeroes blocks, loses a segment or has a hole, or the store loses an object. It brings `scrubs`. With
+    /// `--mirror`, only the source has it.
     Damage,
     /// Instead of all other faults: one outage of three nodes, of which one stays away or gets a new disk. No seed draws it.
     OutageTable,
@@ -282,7 +283,7 @@ impl World {
             Kind::SmallFetches => seed % 7 >= 4,
             Kind::LateRequests => !choice.mirror && seed % 7 % 3 == 2,
             Kind::Scrubs => !choice.mirror && seed.is_multiple_of(3),
-            Kind::Damage => !choice.mirror && seed % 6 == 3,
+            Kind::Damage => seed % 6 == 3,
             Kind::Standby => choice.mirror && seed % 3 == 2,
             kind if kind.is_of_mirrors() => choice.mirror && of_accidents.random_bool(kind.share(breadth)),
             kind if *kind >= Kind::LogDirs => seed % 2 == 1 && of_accidents.random_bool(kind.share(breadth)),

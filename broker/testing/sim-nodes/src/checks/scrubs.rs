@@ -1,4 +1,4 @@
-//! Scrubs and proofs raise no false alarm, and in the end they find every partition equal.
+//! Scrubs and the checks of old logs raise no false alarm, and in the end they find every partition equal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

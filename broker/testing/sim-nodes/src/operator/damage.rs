@@ -1,9 +1,10 @@
-//! A disk damages a closed segment, or the store loses an object. The operator does nothing: the cluster must heal by itself.
+//! A disk damages closed segments, or the store loses an object. The operator does nothing: the cluster must heal by itself.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use milena_protocol::record_batch::{BATCH_HEADER_BYTES, batches};
 use milena_storage::batch_headers;
+use milena_storage::disk::{Disk, SimDisk};
 use milena_tier::Kind as ObjectKind;
 use rand::seq::IndexedRandom;
 use tokio::time::sleep;
@@ -12,19 +13,20 @@ use super::Operator;
 use crate::checks::stored;
 use crate::cluster::LOOK_AGAIN;
 use crate::world::Kind;
-use crate::{files, produce, store, tiering, transactions, volume};
+use crate::{administrator, files, produce, store, tiering, transactions, volume};
 
 const TOPICS: [(&str, i32); 2] =
     [(produce::TOPIC, produce::PARTITIONS), (transactions::TOPIC, transactions::PARTITIONS)];
 
 impl Operator {
-    pub(super) async fn damage(&self, id: i32) {
+    pub(super) async fn damage(&mut self, id: i32) {
         // Where a power cut may take committed records, the other replicas may lose the good copy.
         if !self.cluster.world.is_strict() {
             return;
         }
-        match rand::random_range(0..5) {
-            2 if !self.cluster.world.has(Kind::Tiering) => self.lose_head(id).await,
+        match rand::random_range(0..7) {
+            2 | 3 if !self.cluster.world.has(Kind::Tiering) => self.lose_head(id).await,
+            4 => self.lose_compacted_segment(id).await,
             0 => self.lose_batches(id).await,
             1 if self.cluster.world.has(Kind::Tiering) => self.lose_chunk().await,
             _ => self.spoil_bytes(id).await,
@@ -45,25 +47,35 @@ impl Operator {
         closed.map(|pair| pair[0].1.clone()).collect()
     }
 
-    /// Flips a bit, or zeroes a block.
+    /// Corrupts one or two segments of a log.
     async fn spoil_bytes(&self, id: i32) {
-        let &(topic, partitions) = TOPICS.choose(&mut rand::rng()).expect("there are two");
-        let (disk, index) = (self.cluster.machine(id).disk(), rand::random_range(0..partitions));
-        let Some(path) = self.closed_segments(id, topic, index).choose(&mut rand::rng()).cloned() else { return };
-        let Some(mut bytes) = disk.bytes(&path) else { return };
-        let Some((position, size)) = any_batch(&bytes) else { return };
+        let (disk, (topic, index)) = (self.cluster.machine(id).disk(), any_partition());
+        let closed = self.closed_segments(id, topic, index);
+        let chosen = closed.choose_multiple(&mut rand::rng(), rand::random_range(1..=2));
+        let spoilt: Vec<Vec<u8>> = chosen.filter_map(|path| spoil(&disk, path)).collect();
+        tracing::info!("DISK of node {id} damages {} segments of {topic}-{index}", spoilt.len());
 
-        // No checksum covers the offset and the leader epoch, so a single bit there may be only a difference.
-        if rand::random() {
-            bytes[position + rand::random_range(BATCH_HEADER_BYTES / 2..size)] ^= 1 << rand::random_range(0..8);
-        } else {
-            bytes.iter_mut().skip(position).take(512).for_each(|byte| *byte = 0);
-        }
-        tracing::info!("DISK of node {id} damages the batch at {position} of {}", path.display());
-        disk.set_bytes(&path, &bytes);
-
-        let is_damaged = |(_, path): &(i64, PathBuf)| disk.bytes(path).is_some_and(|found| found == bytes);
+        let is_damaged = |(_, path): &(i64, PathBuf)| disk.bytes(path).is_some_and(|found| spoilt.contains(&found));
         while files::segments(&disk, topic, index).iter().any(is_damaged) {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Removes a later segment of a compacted log while its node is down. Only its index shows that it existed.
+    async fn lose_compacted_segment(&self, id: i32) {
+        let (disk, index) = (self.cluster.machine(id).disk(), rand::random_range(0..transactions::PARTITIONS));
+        let closed = self.closed_segments(id, transactions::TOPIC, index);
+        let Some(path) = closed.get(1..).and_then(|later| later.choose(&mut rand::rng())) else { return };
+        let (down, sound) = (self.take_down(&[id]).await, disk.bytes(path));
+        let has_index = |path: &PathBuf| disk.bytes(&path.with_extension("index")).is_some();
+        if sound.is_none_or(|bytes| bytes.is_empty()) || !has_index(path) || is_being_replaced(&disk, path) {
+            return;
+        }
+        tracing::info!("DISK of node {id} loses {}", path.display());
+        volume::remove(&disk, path);
+        drop(down);
+
+        while has_index(path) && disk.bytes(path).is_none() {
             sleep(LOOK_AGAIN).await;
         }
     }
@@ -99,32 +111,34 @@ impl Operator {
         }
     }
 
-    /// Removes the first segment while its node is down. The loss must not spread, also if this replica then leads.
-    async fn lose_head(&self, id: i32) {
-        let (disk, index) = (self.cluster.machine(id).disk(), rand::random_range(0..produce::PARTITIONS));
-        let Some(path) = self.closed_segments(id, produce::TOPIC, index).into_iter().next() else { return };
+    /// Removes the first segment while its node is down. The loss must not spread, also if this replica is then preferred.
+    async fn lose_head(&mut self, id: i32) {
+        let (disk, (topic, index)) = (self.cluster.machine(id).disk(), any_partition());
+        let Some(path) = self.closed_segments(id, topic, index).into_iter().next() else { return };
         let down = self.take_down(&[id]).await;
-        let segments = files::segments(&disk, produce::TOPIC, index);
+        let segments = files::segments(&disk, topic, index);
         // The second segment is closed too, so the log keeps records.
         let [(_, first), (end, _), _, ..] = &segments[..] else { return };
-        if *first != path {
+        if *first != path || is_being_replaced(&disk, &path) {
             return;
         }
         tracing::info!("DISK of node {id} loses {}", path.display());
         volume::remove(&disk, &path);
         drop(down);
 
-        let start_on = |id| Some(self.cluster.replica(id, produce::TOPIC, index)?.reader().log_start_offset());
+        let cluster = &self.cluster;
+        let start_on = |id| Some(cluster.replica(id, topic, index)?.reader().log_start_offset());
         let lacks_head = || {
-            let Some(partition) =
-                self.cluster.image().and_then(|it| it.topics.partition(produce::TOPIC, index).cloned())
-            else {
+            let Some(partition) = cluster.image().and_then(|it| it.topics.partition(topic, index).cloned()) else {
                 return true;
             };
             let is_elsewhere = partition.replicas.iter().any(|other| start_on(*other).is_none_or(|start| start < *end));
             partition.replicas.contains(&id) && is_elsewhere && start_on(id).is_none_or(|start| start == *end)
         };
         while lacks_head() {
+            if rand::random_ratio(1, 10) {
+                administrator::elect_preferred(&mut self.client, (topic, index)).await;
+            }
             sleep(LOOK_AGAIN).await;
         }
     }
@@ -151,6 +165,32 @@ impl Operator {
         }
         store::put_back();
     }
+}
+
+fn any_partition() -> (&'static str, i32) {
+    let &(topic, partitions) = TOPICS.choose(&mut rand::rng()).expect("there are two");
+    (topic, rand::random_range(0..partitions))
+}
+
+/// Whether a killed cleaner has left files that the next startup may put in the place of this segment.
+fn is_being_replaced(disk: &SimDisk, segment: &Path) -> bool {
+    let entries = segment.parent().and_then(|dir| disk.read_dir(dir).ok()).unwrap_or_default();
+    entries.iter().any(|entry| Path::new(&entry.name).extension().is_some_and(|it| it == "swap"))
+}
+
+/// Flips a bit of a segment, or zeroes a block. Returns its new bytes.
+fn spoil(disk: &SimDisk, path: &Path) -> Option<Vec<u8>> {
+    let mut bytes = disk.bytes(path)?;
+    let (position, size) = any_batch(&bytes)?;
+    // No checksum covers the offset and the leader epoch, so a single bit there may be only a difference.
+    if rand::random() {
+        bytes[position + rand::random_range(BATCH_HEADER_BYTES / 2..size)] ^= 1 << rand::random_range(0..8);
+    } else {
+        bytes.iter_mut().skip(position).take(512).for_each(|byte| *byte = 0);
+    }
+    tracing::info!("DISK damages the batch at {position} of {}", path.display());
+    disk.set_bytes(path, &bytes);
+    Some(bytes)
 }
 
 /// The position and the size of a random batch.
