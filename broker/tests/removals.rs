@@ -16,14 +16,7 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
     ("SourceStart", &["node/replica/src/mirroring.rs"]),
     ("TopicDeleted", &["node/replica/src/replica/removal.rs", "node/replica/src/tiering/deleted.rs"]),
     ("Moved", &["node/replica/src/replica/mod.rs", "storage/src/log/move_to.rs"]),
-    (
-        "Replication",
-        &[
-            "node/replica/src/replica/partition/syncing.rs",
-            "node/replica/src/replica/partition.rs",
-            "node/replica/src/tiering/manifests.rs",
-        ],
-    ),
+    ("Replication", &["node/replica/src/replica/partition/syncing.rs", "node/replica/src/tiering/manifests.rs"]),
     ("Healed", &["storage/src/log/mend.rs"]),
     ("TornTail", &["storage/src/recovery/cut.rs", "storage/src/segment.rs"]),
     ("Command", &["src/cli/storage/aside.rs"]),
@@ -36,6 +29,7 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
             "node/replica/src/replica/moves.rs",
             "storage/src/aside.rs",
             "storage/src/log/future_log.rs",
+            "storage/src/log/rebuild.rs",
             "storage/src/segment/stage.rs",
         ],
     ),
@@ -68,7 +62,7 @@ const BARE_CALLS: [&str; 9] = [
 const WITHOUT_REASON: [(&str, usize, &str); 20] = [
     ("node/replica/src/store_access.rs", 1, "objects; it takes a reason"),
     ("node/replica/src/store_access/chunk.rs", 1, "the cache"),
-    ("node/replica/src/replica/directories.rs", 2, "notes"),
+    ("node/replica/src/replica/directories.rs", 1, "a note"),
     ("node/server/src/bootstrap_records.rs", 1, "the empty directory of a snapshot that it has moved"),
     ("node/server/src/kafka_guard.rs", 1, "notes of an adoption or a release"),
     ("node/server/src/replaced_metadata.rs", 1, "a note"),

@@ -15,12 +15,12 @@ use milena_protocol::record_batch::set_base_offset;
 use super::*;
 
 /// Every batch begins a segment, and every closed segment is compacted at once.
-const COMPACTING: &str = "log.cleanup.policy=compact\nlog.roll.ms=1\nlog.cleaner.backoff.ms=20\n\
+pub(super) const COMPACTING: &str = "log.cleanup.policy=compact\nlog.roll.ms=1\nlog.cleaner.backoff.ms=20\n\
     log.cleaner.min.cleanable.ratio=0\nlog.cleaner.delete.retention.ms=1\nlog.segment.delete.delay.ms=0\n";
 
 impl Cluster {
     /// Sends a record that is a second younger than the one before it. Returns its offset.
-    fn put(&self, key: &str, value: Option<&str>) -> i64 {
+    pub(super) fn put(&self, key: &str, value: Option<&str>) -> i64 {
         static SECONDS: std::sync::atomic::AtomicI64 = std::sync::atomic::AtomicI64::new(1_700_000_000);
         let timestamp = SECONDS.fetch_add(1, std::sync::atomic::Ordering::Relaxed) * 1000;
         let mut batch = BatchBuilder::new();
@@ -35,7 +35,7 @@ impl Cluster {
     }
 
     /// The values of a key that a replica serves, `None` for a tombstone.
-    fn values_of(&self, id: i32, key: &str) -> Vec<Option<String>> {
+    pub(super) fn values_of(&self, id: i32, key: &str) -> Vec<Option<String>> {
         let (mut values, mut next) = (Vec::new(), 0);
         loop {
             let row = until("the replica answers", || {
@@ -56,7 +56,7 @@ impl Cluster {
     }
 
     /// Writes until a broker has compacted the log so many times more.
-    fn compact(&self, id: i32, rounds: usize) {
+    pub(super) fn compact(&self, id: i32, rounds: usize) {
         let checkpoint = self.log_dir(id).join("cleaner-offset-checkpoint");
         for _ in 0..rounds {
             let offset = self.put("filler", Some("x"));
@@ -116,26 +116,18 @@ fn returned_after_an_unclean_election(keys: &str) -> Cluster {
 /// The replica truncated the new value. Its compaction had removed the old one, so it was in sync without the key.
 #[test]
 fn a_replica_has_the_keys_of_a_leader_that_was_elected_uncleanly() {
-    let mut cluster = returned_after_an_unclean_election("");
-    assert_eq!(cluster.values_of(1, "key"), [Some("old".to_owned())]);
-    cluster.until_printed(1, "Its own lies aside");
+    for keys in ["", "unclean.leader.election.enable=true\n"] {
+        let mut cluster = returned_after_an_unclean_election(keys);
+        assert_eq!(cluster.values_of(1, "key"), [Some("old".to_owned())]);
+        cluster.until_printed(1, "has rebuilt t-0 from the log of broker 2");
+        let (code, said) = cluster.verify("");
+        assert_eq!(code, 0, "{said}");
+    }
 }
 
-/// The next unclean election took the replica while it had copied a part of the log.
+/// Compaction had removed all records of an epoch before the new leader copied the log. The replica truncated committed records.
 #[test]
-fn a_replica_that_may_be_elected_uncleanly_at_any_time_keeps_its_log() {
-    let mut cluster = returned_after_an_unclean_election("unclean.leader.election.enable=true\n");
-    cluster.until_printed(1, "They lie aside");
-    let (code, said) = cluster.verify("");
-    assert!(code == 1 && said.contains("other live keys"), "{said}");
-    let (code, said) = cluster.verify("--partition 0 --prefer 2");
-    assert_eq!(code, 0, "{said}");
-    assert_eq!(cluster.values_of(1, "key"), [Some("old".to_owned())]);
-}
-
-/// Compaction had removed all records of an epoch before the new leader copied the log. Nothing was lost.
-#[test]
-fn a_replica_keeps_its_log_if_its_leader_lacks_a_compacted_epoch() {
+fn a_replica_keeps_its_whole_log_if_its_leader_has_copied_a_compacted_epoch() {
     let mut cluster = Cluster::start_with(COMPACTING);
     let leader = cluster.add_broker();
     cluster.set(leader, COMPACTING);
@@ -158,7 +150,7 @@ fn a_replica_keeps_its_log_if_its_leader_lacks_a_compacted_epoch() {
     cluster.start(2);
     cluster.until_in_sync(&[2, 3]);
     let log = cluster.log(2);
-    assert!(log.contains("truncating t-0") && !log.contains("Its own lies aside"), "{log}");
+    assert!(!log.contains("truncating t-0") && !log.contains("has rebuilt"), "{log}");
 }
 
 /// Only the first start knew that the log was an older copy. After a second one, the replica continued it across the gap.
@@ -197,7 +189,7 @@ fn a_deleted_key_does_not_return_with_an_older_copy_whose_broker_restarts() {
         cluster.start(leader);
         cluster.until_in_sync(&[3, leader]);
         assert_eq!(cluster.values_of(3, "key"), [], "the whole disk: {is_whole_disk}");
-        until("the doubt ends", || (!cluster.log_dir(3).join("milena-logs.older").exists()).then_some(()));
+        until("the doubt ends", || (!cluster.log_dir(3).join("milena-logs.integrity").exists()).then_some(()));
     }
 }
 

@@ -61,14 +61,15 @@ fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
     cluster.launch(2);
     cluster.start(1);
     cluster.kill(1);
-    assert!(disk.join("milena-logs.doubted").exists(), "the returned disk is not doubted");
+    let integrity = disk.join("milena-logs.integrity");
+    assert!(fs::read_to_string(&integrity).unwrap().contains("ReturnedDisk"), "the returned disk is not doubted");
     cluster.start_all();
     cluster.until_in_sync(&[1, 2, 3]);
     let values = cluster.read_all();
     for (offset, value) in acknowledged {
         assert_eq!(values.get(&offset).map(String::as_str), Some(value), "{values:?}");
     }
-    until("the doubt ends", || (!disk.join("milena-logs.doubted").exists()).then_some(()));
+    until("the doubt ends", || (!integrity.exists()).then_some(()));
 }
 
 /// The node said for a minute that the quorum had no leader, and then that a deadline had passed.

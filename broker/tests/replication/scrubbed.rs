@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Imitates the loss of the oldest segment: removes the first batch from the log of a stopped broker.
-    fn lose_first_batch(&self, id: i32) {
+    pub(super) fn lose_first_batch(&self, id: i32) {
         let (sound, first) = (self.first_bytes(id), self.first_segment(id));
         let second = batches(&sound).next().unwrap().unwrap().bytes().len();
         fs::write(self.log_of(id, 0).join("00000000000000000001.log"), &sound[second..]).unwrap();
@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     /// The error code with which a broker answers a consumer at offset 0.
-    fn error_of_first_fetch(&self, id: i32) -> i16 {
+    pub(super) fn error_of_first_fetch(&self, id: i32) -> i16 {
         let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
         let answer: FetchResponse =
@@ -89,18 +89,18 @@ impl Cluster {
         answer.responses[0].partitions[0].error_code
     }
 
-    fn has(&self, id: i32, value: &str) -> bool {
+    pub(super) fn has(&self, id: i32, value: &str) -> bool {
         self.first_bytes(id).windows(value.len()).any(|it| it == value.as_bytes())
     }
 
     /// The names in a log dir that end like this.
-    fn lying_in(&self, id: i32, end: &str) -> Vec<String> {
+    pub(super) fn lying_in(&self, id: i32, end: &str) -> Vec<String> {
         let names =
             fs::read_dir(self.log_dir(id)).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.ends_with(end)).collect()
     }
 
-    fn doctor_says(&self, words: &[&str]) {
+    pub(super) fn doctor_says(&self, words: &[&str]) {
         until("the doctor reports it", || {
             let report = self.try_run("doctor --json").stdout;
             words.iter().all(|word| report.contains(word)).then_some(())
@@ -117,7 +117,7 @@ fn verify_heals_a_leader_and_a_follower_while_both_serve() {
     let cluster = Cluster::start().with_records(&[1, 2]);
     assert_eq!(cluster.verify(""), (0, ALL_EQUAL.to_owned()));
     cluster.doctor_says(&["\"verified\": {\n    \"t-0\": \"20"]);
-    let (sound, before) = (cluster.first_bytes(1), cluster.until_in_sync(&[1, 2]));
+    let sound = cluster.first_bytes(1);
 
     cluster.damage(1, "first");
     cluster.damage(2, "second");
@@ -125,7 +125,7 @@ fn verify_heals_a_leader_and_a_follower_while_both_serve() {
     assert!(code == 0 && said.matches("t-0 repaired: ").count() == 2 && said.ends_with(ALL_EQUAL), "{said}");
     assert!(cluster.first_bytes(1) == sound && cluster.first_bytes(2) == sound);
     assert_eq!(cluster.lying_in(1, ".damaged").len(), 1);
-    assert_eq!(cluster.until_in_sync(&[1, 2]).leader_epoch, before.leader_epoch);
+    assert!([1, 2].iter().all(|id| !cluster.log(*id).contains("Shrinking ISR")));
     cluster.has_all_values();
     assert_eq!(cluster.produce("fourth"), 3);
 }
@@ -266,15 +266,15 @@ fn an_old_replica_is_kept_if_the_new_one_has_a_hole() {
 
     cluster.reassign(&[1, 3]);
     cluster.until_in_sync(&[1, 3]);
-    cluster.until_printed(2, "after its reassignment: broker 3 has other records at the offsets 1");
+    cluster.until_printed(2, "has other records at the offsets 1");
     let stray = cluster.log_dir(2).join(&cluster.lying_in(2, "-stray")[0]);
     assert!(fs::read(stray.join("00000000000000000000.log")).unwrap() == whole);
     cluster.restart(2);
-    cluster.doctor_says(&["old-log-kept", "broker 3 has other records"]);
+    cluster.doctor_says(&["old-log-kept", "has other records"]);
 }
 
 #[test]
-fn a_proof_goes_on_after_a_restart() {
+fn the_check_of_an_old_log_goes_on_after_a_restart() {
     let mut cluster = Cluster::start_with("log.segment.delete.delay.ms=0").with_records(&[1, 2]);
     // The only other replica cannot show its records until it is mended by hand.
     cluster.damage(1, "second");
@@ -370,7 +370,7 @@ fn an_old_replica_is_kept_if_the_leader_has_given_up_its_oldest_segment() {
     cluster.until_in_sync(&[1, 3]);
 
     cluster.signal_all("CONT", &[2]);
-    cluster.until_printed(2, "after its reassignment: broker 1 has lost the offsets 0");
+    cluster.until_printed(2, "after its reassignment: the partition has lost the offsets 0");
     assert_eq!(cluster.lying_in(2, "-stray").len(), 1);
 }
 

@@ -57,7 +57,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Faults, Kafka],
         input: Optimised,
-        covers: "broker/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator broker/logic/share controller \
+        covers: "broker/storage broker/logic/partition-core broker/logic/integrity broker/node/replica broker/node/server broker/logic/coordinator broker/logic/share controller \
                  compat-tests/src/testbed compat-tests/src/cluster_faults compat-tests/src/faults compat-tests/src/crash \
                  compat-tests/src/soak compat-tests/src/copiers compat-tests/src/distant compat-tests/src/full_cluster \
                  compat-tests/src/reassignments compat-tests/src/share_failover compat-tests/src/streams_failover",
@@ -95,7 +95,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: planted::TOOLS,
         input: Source,
-        covers: "broker/storage broker/logic/partition-core broker/logic/mirror broker/node/replica broker/node/server broker/testing broker/tests/replication controller \
+        covers: "broker/storage broker/logic/partition-core broker/logic/integrity broker/logic/mirror broker/node/replica broker/node/server broker/testing broker/tests/replication controller \
                  compat-tests/src/faults compat-tests/src/crash compat-tests/src/moving compat-tests/src/mirroring xtask/planted xtask/src/planted",
         minutes: 30,
         steps: &[Call("planted bugs", |gate, _| planted::find(gate, "", ""))],
@@ -115,7 +115,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka],
         input: Optimised,
-        covers: "protocol broker/storage broker/logic/partition-core broker/node/replica broker/node/server broker/logic/coordinator controller \
+        covers: "protocol broker/storage broker/logic/partition-core broker/logic/integrity broker/node/replica broker/node/server broker/logic/coordinator controller \
                  broker/logic/mirror xtask/src/alone compat-tests/src/mirroring/upgrade compat-tests/src/upgrade compat-tests/src/reassignments compat-tests/src/testbed",
         minutes: 35,
         steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
@@ -158,7 +158,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kafka, Applications],
         input: TestBuild,
-        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/partition-core broker/node/replica broker/storage controller \
+        covers: "protocol broker/node/server broker/logic/coordinator broker/logic/partition-core broker/logic/integrity broker/node/replica broker/storage controller \
                  compat-tests/src/applications compat-tests/src/testbed compat-tests/applications",
         minutes: 5,
         steps: &[Run(&["compat applications"])],

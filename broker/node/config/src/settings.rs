@@ -116,7 +116,6 @@ settings! {
     /// Log dirs that get no new partitions; `*` stands for all.
     cordoned_log_dirs: Vec<String> = values.list("cordoned.log.dirs").to_vec(),
     min_insync_replicas: i32 = values.int("min.insync.replicas"),
-    unclean_leader_election_enable: bool = values.boolean("unclean.leader.election.enable"),
     producer_id_expiration_ms: i32 = values.int("producer.id.expiration.ms"),
     producer_id_expiration_check_interval_ms: i32 = values.int("producer.id.expiration.check.interval.ms"),
     log_initial_task_delay_ms: i64 = values.long("log.initial.task.delay.ms"),
