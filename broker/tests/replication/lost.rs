@@ -1,0 +1,225 @@
+//! A replica has lost its oldest segments. Its records are lost, not deleted, while another broker may have a copy.
+
+use std::fs;
+
+use milena_test_nodes::Process;
+
+use super::*;
+
+/// No record expires, and a deleted log goes at once.
+pub(super) const KEEPING: &str = "log.retention.ms=-1\nlog.segment.delete.delay.ms=0\n";
+/// A broker that is no controller, so that the quorum does not need it.
+pub(super) const FOURTH: i32 = 4;
+
+/// Three controllers and [`FOURTH`].
+pub(super) fn four_brokers(keys: &str) -> Cluster {
+    let mut cluster = Cluster::configure(keys);
+    assert_eq!(cluster.add_broker(), FOURTH);
+    cluster.set(FOURTH, keys);
+    cluster.start_all();
+    cluster
+}
+
+/// The text of all that a broker has quarantined.
+pub(super) fn quarantined(cluster: &Cluster, id: i32) -> String {
+    let all = milena_storage::aside::list(&milena_storage::OsDisk, &cluster.log_dir(id)).unwrap();
+    let files = all.into_iter().flat_map(|it| it.segments);
+    files.map(|file| String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()).collect()
+}
+
+/// Broker 1 is the last in-sync replica, and restarts without its first record.
+fn lead_without_head(cluster: &mut Cluster) {
+    cluster.until_in_sync(&[1]);
+    cluster.stop(1);
+    cluster.lose_first_batch(1);
+    cluster.start(1);
+    cluster.until_printed(1, "may have its oldest records");
+}
+
+/// Only the leader's memory knew that it had given records up. After an election or a restart, the old replica took them for
+/// expired ones, and deleted the last copy.
+#[test]
+fn the_last_copy_of_given_up_records_is_quarantined_after_elections_and_restarts() {
+    let mut cluster = four_brokers(KEEPING).with_records(&[1, FOURTH]);
+    cluster.signal(FOURTH, "STOP");
+    lead_without_head(&mut cluster);
+    cluster.reassign(&[1, 3]);
+    cluster.until_in_sync(&[1, 3]);
+    cluster.until_printed(1, "of t-0 are lost");
+    for id in [1, 3] {
+        cluster.restart(id);
+        cluster.until_in_sync(&[1, 3]);
+    }
+    cluster.reassign(&[2]);
+    cluster.until_in_sync(&[2]);
+    assert_eq!(cluster.error_of_first_fetch(2), ResponseError::OffsetOutOfRange.code(), "readers go on");
+
+    cluster.signal(FOURTH, "CONT");
+    cluster.until_printed(FOURTH, "the partition has lost the offsets 0");
+    cluster.restart(FOURTH);
+    assert!(quarantined(&cluster, FOURTH).contains("first"));
+    cluster.doctor_says(&["old-log-kept", "on broker 4"]);
+}
+
+/// The replica returned to a leader with a higher log start, and deleted its copy as retention would.
+#[test]
+fn an_assigned_replica_quarantines_the_records_that_the_operator_has_given_up() {
+    let mut cluster = four_brokers(KEEPING).with_records(&[1, FOURTH]);
+    cluster.stop(FOURTH);
+    lead_without_head(&mut cluster);
+    let (_, said) = cluster.verify("--partition 0 --prefer 1");
+    assert!(said.contains("has given up the offsets 0"), "{said}");
+    cluster.restart(1);
+
+    cluster.start(FOURTH);
+    cluster.until_in_sync(&[1, FOURTH]);
+    assert_eq!(cluster.produce("fourth"), 3);
+    until("the follower has the leader's log start", || {
+        (cluster.error_of_first_fetch(FOURTH) == ResponseError::OffsetOutOfRange.code()).then_some(())
+    });
+    assert!(quarantined(&cluster, FOURTH).contains("first"));
+}
+
+/// Broker 1 leads without the first record of partition 0, and the replica that has it is stopped. Partition 1 is whole. A reader
+/// that has its record `whole` has begun to fetch.
+fn awaiting_the_oldest_record() -> Cluster {
+    let internal = "offsets.topic.num.partitions=1\nshare.coordinator.state.topic.num.partitions=1\n\
+                    group.initial.rebalance.delay.ms=0\ngroup.share.heartbeat.interval.ms=500\n\
+                    group.share.min.heartbeat.interval.ms=500";
+    let mut cluster = four_brokers(&format!("{KEEPING}{internal}"));
+    cluster.create_partitions(TOPIC, 2, &[1, FOURTH]);
+    cluster.until_in_sync(&[1, FOURTH]);
+    _ = ["first", "second", "third"].map(|value| cluster.produce(value));
+    let mut whole = produce_request(BatchBuilder::new(), -1, "whole");
+    whole.topic_data[0].partition_data[0].index = 1;
+    until("the record is acknowledged", || {
+        let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &whole)?;
+        (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
+    });
+
+    cluster.stop(FOURTH);
+    lead_without_head(&mut cluster);
+    cluster
+}
+
+fn check_reads_all(mut cluster: Cluster, command: &str) {
+    let mut reader = Process::spawn("reader", &mut cluster.command(command));
+    reader.until_printed("whole");
+    cluster.start(FOURTH);
+    reader.until_printed("third");
+    assert_eq!(reader.stdout(), "whole\nfirst\nsecond\nthird\n");
+}
+
+/// The earliest offset was that of the first segment that was left, so the consumer skipped records without an error.
+#[test]
+fn a_consumer_from_the_beginning_waits_for_lost_records() {
+    check_reads_all(awaiting_the_oldest_record(), "console-consumer --topic t --from-beginning");
+}
+
+/// The share partition moved its start to the first segment that was left.
+#[test]
+fn a_share_group_waits_for_lost_records() {
+    let cluster = awaiting_the_oldest_record();
+    cluster.run(
+        "configs --alter --entity-type groups --entity-name workers --add-config share.auto.offset.reset=earliest",
+    );
+    check_reads_all(cluster, "console-share-consumer --topic t --group workers");
+}
+
+/// The mirror took the loss for retention. It lacked records that its source got back two seconds later, and showed no lag.
+#[test]
+fn a_mirror_waits_for_lost_records() {
+    let mut source = awaiting_the_oldest_record();
+    let mut standby = Cluster(support::lone_node(KEEPING));
+    standby.start(1);
+    let config = standby.dir().join("source.properties");
+    fs::write(&config, format!("bootstrap.servers={}", source.address(1))).unwrap();
+    standby.run(&format!("cluster-mirrors --mirror old --create --mirror-config {}", config.display()));
+    standby.run("cluster-mirrors --mirror old --start --topics t");
+    let whole = standby.log_of(1, 1).join("00000000000000000000.log");
+    until("the mirror copies", || whole.metadata().ok().filter(|it| it.len() > 0));
+
+    source.start(FOURTH);
+    until("the mirror has all records", || (standby.served(1, TOPIC)?.ok()?.len() == 3).then_some(()));
+    assert_eq!(standby.values(), ["0 first", "1 second", "2 third"]);
+}
+
+/// Brokers 1 and 2 have three records. The first is so large that a low rate or a small disk holds up its repair.
+fn with_large_head(keys: &str) -> Cluster {
+    let cluster = Cluster::start_with(&format!("{KEEPING}{keys}"));
+    cluster.create_partitions(TOPIC, 1, &[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    _ = [&"first".repeat(180_000), "second", "third"].map(|value| cluster.produce(value));
+    cluster
+}
+
+/// An operator had removed old segments to free a disk. A preferred election made that broker the leader, the doctor said nothing,
+/// and a reassignment away from it never ended.
+#[test]
+fn a_replica_without_its_oldest_segment_replicates_but_does_not_lead() {
+    let mut cluster = with_large_head("log.repair.max.bytes.per.second=1024");
+    cluster.stop(1);
+    cluster.lose_first_batch(1);
+    cluster.start(1);
+    cluster.until_in_sync(&[1, 2]);
+
+    cluster.try_run("leader-election --election-type preferred --topic t --partition 0");
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("2"));
+    assert_eq!(cluster.produce("fourth"), 3);
+    assert_eq!(cluster.until_in_sync(&[1, 2]).leader_id, 2);
+    cluster.doctor_says(&["partition-damaged", "t-0 on broker 1", "oldest segments"]);
+    assert!(!cluster.has(1, "first"), "the repair has ended too early for this test");
+
+    cluster.reassign(&[3, 2]);
+    cluster.until_in_sync(&[2, 3]);
+    assert!(cluster.has(3, "first"));
+    until("the replica has left broker 1", || (!cluster.log_of(1, 0).exists()).then_some(()));
+}
+
+/// `milena verify` named `--prefer 1` as the only way out. The sound replica then deleted its records, and quarantined nothing.
+#[test]
+fn preferring_a_replica_without_its_oldest_segment_deletes_no_records_of_a_sound_one() {
+    let mut cluster = with_large_head("");
+    cluster.stop(2);
+    lead_without_head(&mut cluster);
+    cluster.limit_files(1, Some(512 << 10));
+    cluster.start(2);
+    until("the sound replica leads", || cluster.partition().filter(|it| it.leader_id == 2));
+
+    let (code, said) = cluster.verify("--partition 0 --prefer 1");
+    assert!(code == 1 && !said.contains("has given up"), "{said}");
+    assert_eq!(cluster.produce("fourth"), 3);
+    assert_eq!(cluster.served(2, TOPIC).unwrap().unwrap().len(), 4);
+
+    cluster.limit_files(1, None);
+    cluster.until_in_sync(&[1, 2]);
+    let (code, said) = cluster.verify("");
+    assert!(code == 0 && cluster.has(1, "first"), "{said}");
+}
+
+/// The node called a wrong index "damage that cannot be repaired", although an index needs no source.
+#[test]
+fn a_single_node_rebuilds_a_wrong_index() {
+    let mut cluster = Cluster(support::lone_node(&format!("{KEEPING}log.roll.ms=1")));
+    cluster.start(1);
+    cluster.create_partitions(TOPIC, 1, &[1]);
+    for number in 0..6 {
+        cluster.produce(&number.to_string().repeat(5_000));
+    }
+    // A later timestamp closes the segment.
+    _ = ["a", "b"].map(|key| cluster.put(key, Some("later")));
+    let written = cluster.served(1, TOPIC);
+    cluster.stop(1);
+    let index = cluster.log_of(1, 0).join("00000000000000000000.index");
+    let sound = fs::read(&index).unwrap();
+    let mut wrong = sound.clone();
+    // The position in the second entry.
+    wrong[15] ^= 1;
+    fs::write(&index, wrong).unwrap();
+    cluster.start(1);
+
+    let (code, said) = cluster.verify("");
+    assert!(code == 0 && said.contains("t-0 repaired: "), "{said}");
+    assert_eq!(fs::read(&index).unwrap(), sound);
+    assert_eq!(cluster.served(1, TOPIC), written);
+}

@@ -1,0 +1,71 @@
+//! The check before a broker deletes a log that a reassignment has taken from it.
+
+use super::lost::{FOURTH, KEEPING, four_brokers};
+use super::*;
+
+fn until_deleted(cluster: &Cluster, id: i32) {
+    until("the old log is gone", || {
+        (!cluster.log_of(id, 0).exists() && cluster.lying_in(id, "-delete").is_empty()).then_some(())
+    });
+    assert_eq!(cluster.lying_in(id, "-stray"), [""; 0]);
+}
+
+/// The leader read its log 49 times to check the partial copy, which then became a stray.
+#[test]
+fn the_log_of_a_cancelled_newcomer_is_deleted_without_a_check() {
+    let small_fetches = "replica.fetch.max.bytes=1000\nreplication.quota.window.size.seconds=3600";
+    let cluster = Cluster::start_with(&format!("{KEEPING}{small_fetches}"));
+    cluster.create_partitions(TOPIC, 1, &[1]);
+    cluster.alter_config(ConfigResourceType::Topic, "follower.replication.throttled.replicas", Some("*"));
+    cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", Some("0"));
+    for number in 0..10 {
+        cluster.produce(&format!("{number}{}", "x".repeat(900)));
+    }
+    cluster.reassign(&[1, 2]);
+    until("the newcomer has a record", || cluster.has(2, "0xxx").then_some(()));
+    // No check of this record could succeed.
+    cluster.damage(1, "0xxx");
+
+    let partition = ReassignablePartition::default().with_replicas(None);
+    let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
+    let cancel = AlterPartitionReassignmentsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
+    let answer: AlterPartitionReassignmentsResponse =
+        cluster.ask(1, ApiKey::AlterPartitionReassignments, 0, &cancel).unwrap();
+    assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+    until_deleted(&cluster, 2);
+}
+
+/// The check asked only the new replica. That broker was stopped, and the log became a stray beside a healthy leader.
+#[test]
+fn any_in_sync_replica_confirms_an_old_log() {
+    let mut cluster = four_brokers(KEEPING).with_records(&[1, FOURTH]);
+    cluster.signal(FOURTH, "STOP");
+    cluster.reassign(&[1, 3]);
+    cluster.until_in_sync(&[1, 3]);
+    cluster.stop(3);
+
+    cluster.signal(FOURTH, "CONT");
+    until_deleted(&cluster, FOURTH);
+}
+
+/// A log that could not be checked became a stray, and nothing tried again.
+#[test]
+fn an_unverified_old_log_waits_and_the_doctor_shows_it() {
+    let mut cluster = four_brokers(KEEPING).with_records(&[1, FOURTH]);
+    cluster.signal(FOURTH, "STOP");
+    cluster.reassign(&[1]);
+    cluster.until_in_sync(&[1]);
+    cluster.stop(1);
+
+    cluster.signal(FOURTH, "CONT");
+    cluster.doctor_says(&["old-log-unverified", "on broker 4", "-delete holds "]);
+    cluster.restart(FOURTH);
+    cluster.doctor_says(&["old-log-unverified", "on broker 4"]);
+    assert_eq!(cluster.lying_in(FOURTH, "-delete").len(), 1);
+
+    cluster.start(1);
+    until_deleted(&cluster, FOURTH);
+    until("the doctor is content", || {
+        (!cluster.try_run("doctor --json").stdout.contains("old-log-unverified")).then_some(())
+    });
+}
