@@ -128,7 +128,12 @@ impl<'a> PartitionChange<'a> {
     ///
     /// A change that breaks an invariant is logged as an ERROR, and is not made.
     pub fn build(mut self) -> Option<PartitionChangeRecord> {
-        if let Some((replicas, isr)) = self.target.completed(&self.target_isr) {
+        // A reassignment does not remove the last complete replica. The others are repaired from it first.
+        let has_complete =
+            |isr: &[i32]| self.integrity.as_ref().is_none_or(|it| !without(isr, &it.incomplete).is_empty());
+        let completed = self.target.completed(&self.target_isr);
+        if let Some((replicas, isr)) = completed.filter(|(_, isr)| has_complete(isr) || !has_complete(&self.target_isr))
+        {
             self.target = Reassignment { replicas, adding: Vec::new(), removing: Vec::new() };
             self.target_isr = isr;
         }

@@ -223,11 +223,11 @@ metrics! {
     ASIDE: Gauge "milena_log_dir_aside_bytes" [path]
         "Bytes that lie aside in a log dir, until an operator removes them.";
     RECENT_REPAIRS: Gauge "milena_log_dir_recent_repairs" [path]
-        "Damaged segments of a log dir that were healed in the last 30 days.";
+        "Repairs of corrupt or missing segments in a log dir in the last 30 days.";
     REPAIRS: Counter "milena_repairs_total" []
-        "Segments that were healed, filled or replaced, and tiered segments that were uploaded again.";
+        "Repairs of segments, rebuilds of logs, and tiered segments that were uploaded again.";
     SCRUB_BYTES: Counter "milena_scrub_read_bytes_total" []
-        "Bytes that scrubs, proofs and healing have read.";
+        "Bytes that scrubs, repairs and the checks of old logs have read.";
     UNSOUND_PARTITIONS: Gauge "milena_unsound_partitions" []
         "Partitions with damage on this broker, and led partitions whose replicas or tier are damaged or differ.";
     VERIFIED: Gauge "milena_partition_verified_timestamp_seconds" [topic partition]

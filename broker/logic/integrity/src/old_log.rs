@@ -17,6 +17,8 @@ pub struct OldLog {
     pub committed_end: Offset,
     /// The replica that was added in its place; -1 if none was.
     pub successor: i32,
+    /// Whether the metadata records losses. Below `milena.version` 7 only the replica that has given records up knows them.
+    pub are_losses_recorded: bool,
 }
 
 /// The next step for an old log.
@@ -26,7 +28,7 @@ pub enum Check {
     Compare(i32),
     /// It is quarantined, because the partition has lost these offsets.
     HasLost(Range<Offset>),
-    /// No in-sync replica can respond now.
+    /// The replicas that could tell do not respond now.
     Wait,
 }
 
@@ -38,15 +40,19 @@ pub fn needs_check(added_in: Option<LeaderEpoch>, partition: &PartitionRegistrat
 }
 
 impl OldLog {
-    /// `peers` are the in-sync replicas. A comparison begins at the higher log start, so it would take lost records for expired ones.
+    /// `peers` are the assigned replicas. A comparison begins at the higher log start, so it would take lost records for expired ones.
     pub fn next_step(&self, partition: &PartitionRegistration, peers: &[Peer]) -> Check {
         let logs =
             || peers.iter().filter(|peer| peer.is_in_sync).filter_map(|peer| Some((peer.id, peer.log.as_ref()?)));
         // Their metadata may be newer.
-        let lost = logs().fold(partition.integrity.lost.clone(), |lost, (_, log)| cover(&lost, &log.lost));
+        let known = peers.iter().filter_map(|peer| peer.log.as_ref());
+        let lost = known.fold(partition.integrity.lost.clone(), |lost, log| cover(&lost, &log.lost));
         let lost = common(&lost, &self.offsets);
         if !lost.is_empty() {
             return Check::HasLost(lost);
+        }
+        if !self.are_losses_recorded && peers.iter().any(|peer| peer.log.is_none()) {
+            return Check::Wait;
         }
 
         let has_passed_over = partition.partial_election_epoch >= 0;
@@ -66,7 +72,7 @@ mod tests {
     use super::*;
     use crate::peer::tests::{all, sound};
 
-    const OLD: OldLog = OldLog { offsets: 10..50, committed_end: 50, successor: 3 };
+    const OLD: OldLog = OldLog { offsets: 10..50, committed_end: 50, successor: 3, are_losses_recorded: true };
 
     fn partition(
         leader: i32,
@@ -102,6 +108,18 @@ mod tests {
         }
     }
 
+    /// The new replica begins after the lost records, so a comparison with it says "equal".
+    #[test]
+    fn below_level_7_every_replica_must_say_what_it_has_given_up() {
+        let (old, partition) =
+            (OldLog { are_losses_recorded: false, ..OLD }, partition(3, -1, PartitionIntegrity::default()));
+        let mut giver = Peer { is_in_sync: false, ..sound(2, false) };
+        assert_eq!(old.next_step(&partition, &[giver.clone(), sound(3, false)]), Check::Compare(3));
+        giver.log.iter_mut().for_each(|log| log.lost = 0..15);
+        assert_eq!(old.next_step(&partition, &[giver.clone(), sound(3, false)]), Check::HasLost(10..15));
+        assert_eq!(old.next_step(&partition, &[Peer { log: None, ..giver }, sound(3, false)]), Check::Wait);
+    }
+
     #[test]
     fn a_log_with_lost_records_is_quarantined_and_any_other_waits_for_a_whole_replica() {
         for peers in all(2).into_iter().flat_map(|second| all(3).into_iter().map(move |third| [second.clone(), third]))
@@ -125,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_log_that_is_longer_than_that_of_an_unclean_leader_is_quarantined() {
-        let longer = OldLog { offsets: 10..70, committed_end: 60, successor: -1 };
+        let longer = OldLog { offsets: 10..70, committed_end: 60, successor: -1, ..OLD };
         let unclean = partition(2, 4, PartitionIntegrity::default());
         assert_eq!(longer.next_step(&unclean, &[sound(2, false)]), Check::HasLost(50..60));
     }

@@ -137,19 +137,26 @@ impl Situation<'_> {
             }
             (None, None) => return Err(Obstacle::NoLeader),
         };
-        let to_prefer = self.leader.unwrap_or(self.id);
+        // The others can be rebuilt only from the longest log.
+        let ends =
+            self.logs().map(|(peer, log)| (log.offsets.end, peer.id)).chain(self.offline_end.map(|end| (end, self.id)));
+        let longest = ends.max_by_key(|(end, id)| (*end, -id)).map_or(self.id, |(_, id)| id);
+        let to_prefer = self.leader.unwrap_or(longest);
         source.map(|(peer, _)| peer.id).ok_or_else(|| self.awaited().unwrap_or(Obstacle::NoCompleteReplica(to_prefer)))
     }
 
     /// Whether the operator may give up the records that this replica lacks.
     ///
     /// # Errors
-    /// A complete replica can repair it.
+    /// A complete replica can repair it, or it lacks only oldest records, which are the leader's to give up.
     pub fn may_give_up(&self) -> Result<(), Obstacle> {
         let complete = self.logs().find(|(peer, log)| peer.is_in_sync && log.may_give_log);
         match (complete, self.leader) {
             (Some(_), Some(leader)) if leader == self.id => Err(Obstacle::StillLeads),
             (Some((peer, _)), Some(_)) => Err(Obstacle::LeaderHasThem(peer.id)),
+            (None, Some(leader)) if leader != self.id && self.integrity.corrupt.is_empty() => {
+                Err(Obstacle::NoCompleteReplica(leader))
+            }
             _ => Ok(()),
         }
     }
@@ -279,6 +286,18 @@ mod tests {
         let integrity = &Integrity { lost_head: 10..20, ..Integrity::default() };
         let alone = Situation { id: 1, integrity, is_compacted: false, offline_end: None, leader: Some(1), peers: &[] };
         assert_eq!(alone.next_repair(), Ok(Repair::GiveUp(10..20)));
+    }
+
+    #[test]
+    fn corrupt_replicas_without_a_leader_name_the_longest_log() {
+        let integrity = &Integrity { corrupt: [(0, "wrong checksum".to_owned())].into(), ..Integrity::default() };
+        let mut other = sound(2, true);
+        other.log.iter_mut().for_each(|log| log.may_give_log = false);
+        for (end, longest) in [(49, 2), (50, 1), (51, 1)] {
+            let peers = std::slice::from_ref(&other);
+            let it = Situation { id: 1, integrity, is_compacted: true, offline_end: Some(end), leader: None, peers };
+            assert_eq!(it.next_repair(), Err(Obstacle::NoCompleteReplica(longest)));
+        }
     }
 
     #[test]

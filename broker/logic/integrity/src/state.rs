@@ -44,7 +44,7 @@ pub enum Stale {
 /// How a log differs from those of its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Difference {
-    /// A scrub has found other records than the leader's. Only the operator can tell which are right.
+    /// A scrub has found other records than those of its peers. Only the operator can tell which are right.
     Undecided,
     /// It is compacted, and its leader may lack committed records. A truncation would lose the older values of their keys.
     Diverged,

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::alter_partition::{ask, wanted};
 use crate::best_log::Outage;
 use crate::features::update;
+use crate::reassignments::reassign;
 
 /// A healthy partition on brokers 1 to 3, with and without eligible leader replicas.
 fn partitions() -> [Outage; 2] {
@@ -159,6 +160,17 @@ fn an_unclean_election_without_reports_prefers_a_complete_replica() {
             outage.fence(1);
             assert_eq!(outage.ask_for_unclean_election(), 3, "{is_automatic}");
         }
+    }
+}
+
+#[test]
+fn a_reassignment_keeps_the_last_complete_replica_until_another_is_repaired() {
+    for mut outage in partitions() {
+        outage.report_integrity(2, false, 0..0);
+        assert_eq!(reassign(&mut outage.0, Some(&[2])).0, 0);
+        assert_eq!((outage.leader(), outage.partition().replicas.len()), (1, 3));
+        outage.report_integrity(2, true, 0..0);
+        assert_eq!((outage.leader(), outage.partition().replicas), (2, vec![2]));
     }
 }
 

@@ -80,7 +80,7 @@ tools! {
     "cluster-mirrors" => cluster_mirrors, ClusterMirrorCommand, "Copy another cluster with equal offsets, compare both, and cut over";
     "schemas" => schemas, SchemasCommand, "Compare two schema registries, or copy one with its ids";
     "replica-verification" => replica_verification, ReplicaVerificationTool, "Compare the records of replicas";
-    "verify" => verify, VerifyCommand, "Have the brokers check, compare and heal their replicas now";
+    "verify" => verify, VerifyCommand, "Have the brokers check, compare and repair their replicas now";
     "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find those that hang";
     "delete-records" => delete_records, DeleteRecordsCommand, "Delete the records before an offset";
     "dump-log" => dump_log, DumpLogSegments, "Print segments, indexes and producer snapshots";

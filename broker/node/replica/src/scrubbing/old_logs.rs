@@ -115,6 +115,7 @@ impl Scrubber {
             offsets: marker.log_start_offset..marker.log_end_offset,
             committed_end: marker.high_watermark,
             successor: marker.successor,
+            are_losses_recorded: image.features.records_integrity(),
         };
         let lost = |offsets| {
             Ok(Some(Kept {
@@ -122,10 +123,14 @@ impl Scrubber {
                 is_alarm: true,
             }))
         };
-        let broker = match old.next_step(registration, &self.peers(log.place, registration, &registration.isr).await) {
+        let asked = if old.are_losses_recorded { &registration.isr } else { &registration.replicas };
+        let broker = match old.next_step(registration, &self.peers(log.place, registration, asked).await) {
             Check::Compare(broker) => broker,
             Check::HasLost(offsets) => return lost(offsets),
-            Check::Wait => return Err("no in-sync replica with all its segments responds".to_owned()),
+            Check::Wait if old.are_losses_recorded => {
+                return Err("no in-sync replica with all its segments responds".to_owned());
+            }
+            Check::Wait => return Err("a replica does not respond, or lacks its oldest segments".to_owned()),
         };
 
         let status = Status {

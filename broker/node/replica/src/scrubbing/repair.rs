@@ -24,7 +24,7 @@ use milena_protocol::{Offset, TopicPartition};
 use milena_storage::compaction::Pace;
 use milena_storage::scrub::{Aim, Damage, Method, Question, ScrubError};
 use milena_storage::{LogConfig, LogReader};
-use tokio::sync::{Mutex, RwLock};
+use tokio::sync::{Mutex, MutexGuard, RwLock};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -186,12 +186,9 @@ impl Scrubber {
             (Target { place, name, log_dir, reader, config: partition.config(), partition: Some(partition) }, None)
         };
 
-        let bytes = match (findings.integrity.lost_head.is_empty(), target.reader.is_compacted()) {
-            (false, _) => u64::MAX,
-            (true, true) => target.reader.size_in_bytes(),
-            (true, false) => target.reader.size_in_bytes().min(target.config.segment_bytes.max(0) as u64),
-        };
-        let _lane = self.repairs.lanes[lane(bytes, is_internal(&target.name.topic))].lock().await;
+        // The operator's last resort waits for no other repair.
+        let _lane =
+            if matches!(job, Job::Fill(_) | Job::Replace(..)) { Some(self.lane(&target, false).await) } else { None };
         self.check_running()?;
         let repairs = match job {
             Job::Fill(offsets) => self.fill(&target, offsets).await,
@@ -203,14 +200,34 @@ impl Scrubber {
         repairs
     }
 
+    /// Waits for the other copies of this size. Nothing tells how large lost oldest segments are.
+    async fn lane(&self, Target { reader, config, name, .. }: &Target, has_lost_head: bool) -> MutexGuard<'_, ()> {
+        let bytes = match (has_lost_head, reader.is_compacted()) {
+            (true, _) => u64::MAX,
+            (false, true) => reader.size_in_bytes(),
+            (false, false) => reader.size_in_bytes().min(config.segment_bytes.max(0) as u64),
+        };
+        self.repairs.lanes[lane(bytes, is_internal(&name.topic))].lock().await
+    }
+
     /// Repairs what the replica knows against its own log.
     async fn repair_own(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
-        let mut repairs = self.examine_suspects(target).await?;
+        let (mut repairs, mut lane) = (Vec::new(), None);
+        if !self.host().integrity.get(target.place).suspects.is_empty() {
+            let _lane = self.lane(target, false).await;
+            repairs = self.examine_suspects(target).await?;
+        }
         while self.host().integrity.of(target.place, Integrity::needs_repair) {
             let (facts, repair) = self.decide(target, |situation| situation.next_repair()).await?;
             match repair {
                 Repair::Forget(end) => Self::forget_below(target, end).await?,
                 Repair::GiveUp(lost) => self.give_up_head(target, lost, "no assigned replica has them").await?,
+                // The decision may be outdated after the wait.
+                _ if lane.is_none() => {
+                    lane = Some(self.lane(target, !facts.integrity.lost_head.is_empty()).await);
+                    self.check_running()?;
+                    continue;
+                }
                 Repair::CopyRange { sources, head_from } => {
                     repairs.extend(self.copy_ranges(target, &facts.integrity, head_from, &sources).await?);
                 }

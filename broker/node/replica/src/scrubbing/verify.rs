@@ -37,7 +37,7 @@ struct Pass<'a> {
     urgency: Urgency,
     /// Whether the operator has chosen the first of `brokers`.
     is_first_preferred: bool,
-    /// The replicas that differ from the first one, or have a gap that it lacks.
+    /// See [`Pass::differing_in`].
     differing: BTreeSet<i32>,
     /// Why the preferred replica has given nothing up. It matters only if the replicas do not end equal.
     refusal: Option<String>,
@@ -281,11 +281,12 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// A gap shows which replica is wrong. Otherwise the first one is the measure.
+    /// A gap shows which replica is wrong. Otherwise the first one is the measure, but differs itself unless another one agrees.
     fn differing_in(&self, Difference { ranges, gaps, .. }: &Difference) -> Vec<i32> {
         let has_gaps = !self.is_first_preferred && gaps.iter().any(|gaps| !gaps.is_empty());
         let differs = |index: &usize| if has_gaps { !gaps[*index].is_empty() } else { !ranges[*index].is_empty() };
-        (0..self.brokers.len()).filter(differs).map(|index| self.brokers[index]).collect()
+        let is_first_alone = !has_gaps && !self.is_first_preferred && (1..self.brokers.len()).all(|it| differs(&it));
+        (0..self.brokers.len()).filter(|it| is_first_alone || differs(it)).map(|index| self.brokers[index]).collect()
     }
 
     /// Lets the replicas remember whether they differ. A leader that differs itself is no measure for the others.
@@ -295,7 +296,9 @@ impl<'a> Pass<'a> {
         if verdict == Verdict::Equal {
             self.mark(&self.brokers, false).await;
         } else if is_measure && !self.is_first_preferred {
-            self.mark(&self.differing.iter().copied().collect::<Vec<_>>(), true).await;
+            // The leader is the last, so that it does not give way to one of the others.
+            let differing = self.brokers.iter().rev().copied().filter(|broker| self.differing.contains(broker));
+            self.mark(&differing.collect::<Vec<_>>(), true).await;
         }
     }
 

@@ -32,9 +32,11 @@ impl Partition {
     pub(super) fn note_election(&self, log: &Log, registration: &PartitionRegistration) {
         let election = registration.partial_election_epoch;
         let is_new = self.repair_state.known_election.swap(election, Ordering::Relaxed) != election;
+        // A log with later records was rebuilt before this startup.
+        let is_from_before = log.log_end_offset() > 0 && log.position().last_epoch < election;
         if registration.leader == self.host.id && !self.may_replicate() {
             self.host.change_findings(self.place(), |it| it.integrity.difference = None);
-        } else if is_new && registration.integrity.passed_over.contains(&self.host.id) && log.log_end_offset() > 0 {
+        } else if is_new && registration.integrity.passed_over.contains(&self.host.id) && is_from_before {
             self.diverge_if_compacted(log);
         }
     }

@@ -18,8 +18,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 impl Scrubber {
     /// The operator has preferred this replica, although it is incomplete. Returns a sentence for each loss.
     pub(super) async fn give_up_for_operator(self: &Arc<Self>, target: &Target) -> Result<Vec<String>, Failure> {
-        let mut repairs = self.examine_suspects(target).await?;
         let is_salvaged = |it: &milena_integrity::Integrity| target.reader.is_compacted() && !it.corrupt.is_empty();
+        let mut repairs = match self.examine_suspects(target).await {
+            // Corruption in one segment may keep the indexes of another from being written.
+            Err(_) if self.host().integrity.of(target.place, is_salvaged) => Vec::new(),
+            examined => examined?,
+        };
         if self.host().integrity.of(target.place, |it| it.lost_head.is_empty() && !is_salvaged(it)) {
             return Ok(repairs);
         }
@@ -36,7 +40,15 @@ impl Scrubber {
             repairs.push(format!("Broker {} has given up the offsets {}", self.node.id, describe(&[lost])));
         }
         if is_salvaged(&facts.integrity) {
-            repairs.push(self.salvage(target, &facts.integrity).await?);
+            let serving = target.partition.as_ref().filter(|partition| !partition.is_offline());
+            let salvaged = self.salvage(target, &facts.integrity).await;
+            // A failed attempt must not leave a replica offline that has served.
+            if let Some(partition) = serving.filter(|it| salvaged.is_err() && it.is_offline())
+                && self.node.replicas.revive(partition).await
+            {
+                self.host().change_findings(target.place, |it| it.is_offline = false);
+            }
+            repairs.push(salvaged?);
         }
         Ok(repairs)
     }
