@@ -46,7 +46,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             assert!(!replica.is_offline(), "{topic}-{index} is offline on broker {broker}, and its log is whole");
 
             let now = Offsets {
-                log_start: replica.reader().log_start_offset(),
+                // As readers see it: lost oldest segments do not raise it.
+                log_start: replica.reader().deleted_end(),
                 last_stable: replica.last_stable_offset(),
                 high_watermark: replica.high_watermark(),
             };
