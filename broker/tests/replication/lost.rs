@@ -126,22 +126,26 @@ fn a_share_group_waits_for_lost_records() {
     check_reads_all(cluster, "console-share-consumer --topic t --group workers");
 }
 
-/// The mirror took the loss for retention. It lacked records that its source got back two seconds later, and showed no lag.
+/// The mirror took the loss for retention. It deleted records that its source got back two seconds later, and showed no lag.
 #[test]
-fn a_mirror_waits_for_lost_records() {
-    let mut source = awaiting_the_oldest_record();
+fn a_mirror_keeps_the_records_that_its_source_has_lost() {
+    let mut source = four_brokers(KEEPING).with_records(&[1, FOURTH]);
     let mut standby = Cluster(support::lone_node(KEEPING));
     standby.start(1);
     let config = standby.dir().join("source.properties");
     fs::write(&config, format!("bootstrap.servers={}", source.address(1))).unwrap();
     standby.run(&format!("cluster-mirrors --mirror old --create --mirror-config {}", config.display()));
     standby.run("cluster-mirrors --mirror old --start --topics t");
-    let whole = standby.log_of(1, 1).join("00000000000000000000.log");
-    until("the mirror copies", || whole.metadata().ok().filter(|it| it.len() > 0));
+    until("the mirror has all records", || standby.has(1, "third").then_some(()));
 
-    source.start(FOURTH);
-    until("the mirror has all records", || (standby.served(1, TOPIC)?.ok()?.len() == 3).then_some(()));
-    assert_eq!(standby.values(), ["0 first", "1 second", "2 third"]);
+    source.stop(FOURTH);
+    lead_without_head(&mut source);
+    for value in ["fourth", "fifth"] {
+        source.produce(value);
+        until("the mirror has the record", || standby.has(1, value).then_some(()));
+    }
+    assert_eq!(standby.error_of_first_fetch(1), 0);
+    assert_eq!(standby.values()[..3], ["0 first", "1 second", "2 third"]);
 }
 
 /// Brokers 1 and 2 have three records. The first is so large that a low rate or a small disk holds up its repair.

@@ -101,7 +101,8 @@ fn a_log_with_two_corrupt_blocks_is_rebuilt() {
     let offsets = ["earlier", "between", "later", "last"].map(|value| cluster.put(value, Some(value)));
     cluster.compact(2, 1);
     cluster.stop(1);
-    corrupt(&cluster, 1, "earlier");
+    let earlier = &segments(&cluster.log_of(1, 0))[0];
+    fs::write(earlier, vec![0; fs::read(earlier).unwrap().len()]).unwrap();
     corrupt(&cluster, 1, "later");
     cluster.start(1);
     cluster.until_in_sync(&[1, 2]);
@@ -188,8 +189,8 @@ fn all_groups_have_their_offsets_after_the_repair_of_their_coordinator() {
     assert!(groups_with_offsets(&cluster) < GROUPS);
 
     let said = cluster.run(&format!("verify --topic {OFFSETS} --partition 0 --prefer 2"));
-    assert!(said.contains("Broker 1 has rebuilt"), "{said}");
     assert_eq!(groups_with_offsets(&cluster), GROUPS);
+    assert!(said.contains("Broker 1 has rebuilt"), "{said}");
 }
 
 /// The startup removed the indexes without a warning, and the hole passed for the work of compaction.
@@ -355,7 +356,8 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
     let answer: ProduceResponse = cluster.ask(FOURTH, ApiKey::Produce, 9, &request).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 
-    // The marker is the only batch of its epoch.
+    // This record keeps the first epoch alive. No batch of the second one will survive compaction.
+    let marker_offset = cluster.put("kept", Some("x")) + 1;
     cluster.restart(FOURTH);
     assert_eq!(cluster.until_in_sync(&[2, FOURTH]).leader_id, 2);
     let topic = WritableTxnMarkerTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
@@ -363,14 +365,18 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker.with_topics(vec![topic])]);
     let answer: WriteTxnMarkersResponse = cluster.ask(2, ApiKey::WriteTxnMarkers, 1, &request).unwrap();
     assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, 0);
+    // A marker stays until all replicas are known to have compacted beyond it.
+    for id in [2, FOURTH, 2, FOURTH] {
+        cluster.compact(id, 2);
+    }
     cluster.stop(2);
 
     cluster.put("key", Some("later"));
     until("the marker is gone", || {
         cluster.put("filler", Some("x"));
-        let answer: FetchResponse = cluster.ask(FOURTH, ApiKey::Fetch, 11, &fetch_request(0, "", 0))?;
+        let answer: FetchResponse = cluster.ask(FOURTH, ApiKey::Fetch, 11, &fetch_request(marker_offset, "", 0))?;
         let bytes = answer.responses[0].partitions[0].records.clone()?;
-        batches(&bytes).flatten().all(|batch| !batch.header().attributes.is_control()).then_some(())
+        (!batches(&bytes).next()?.ok()?.header().attributes.is_control()).then_some(())
     });
     cluster.reassign(&[3, 2]);
     until("broker 3 is in sync", || cluster.partition().filter(|it| it.isr_nodes.contains(&3.into())));
