@@ -192,11 +192,21 @@ impl Loader<'_> {
         let neighbours = files.range(..base_offset).next_back().into_iter().chain(files.range(base_offset..).next());
         let existing =
             |(base, files): (&Offset, _)| Arc::new(Segment::existing(self.place, *base, files, self.open.now));
-        let was_synced = self.open.clean_shutdown || base_offset < self.open.recovery_point;
         self.open.may_have_holes()
-            && was_synced
             && base_offset > self.open.log_start_offset
             && is_hole_at(&neighbours.map(existing).collect::<Vec<_>>(), base_offset).unwrap_or(true)
+    }
+
+    /// Recovery may have ended the log at the hole of a vanished segment. Its indexes then show nothing more.
+    fn forget_cut_holes(&mut self, segments: &[Arc<Segment>], listing: &[DirEntry]) -> Result<(), StorageError> {
+        let last_base = segments.last().map_or(0, |segment| segment.base_offset());
+        let cut: BTreeSet<Offset> = self.vanished.extract_if(.., |base_offset| *base_offset > last_base).collect();
+        let names =
+            cut.iter().flat_map(|base| [INDEX, TIME_INDEX, TRANSACTION_INDEX].map(|it| format!("{base:020}{it}")));
+        for name in names.filter(|name| listing.iter().any(|entry| entry.name == *name)) {
+            self.remove(&name)?;
+        }
+        Ok(())
     }
 
     fn load(
@@ -247,6 +257,7 @@ impl Loader<'_> {
             }
         };
 
+        self.forget_cut_holes(&segments, listing)?;
         if log_end_offset < open.log_start_offset {
             // Everything that is left lies below the log start, and its producer state lacks the batches up to there. The segments
             // are set aside, because the checkpoint may be that of another log with this name.

@@ -49,6 +49,24 @@ fn a_vanished_segment_is_noticed_by_every_startup_until_it_is_given_up() {
     }
 }
 
+/// After a kill, the checkpoint is older than the segment. Recovery took the hole for the work of compaction.
+#[test]
+fn a_vanished_segment_above_the_recovery_point_is_noticed_or_ends_the_log() {
+    for (recovery_point, first_dirty_offset) in [(0, None), (1, Some(0)), (1, None)] {
+        let (mut replica, ..) = pair(1, true);
+        let path = replica.files("log").swap_remove(1);
+        replica.disk.remove_file(&path).unwrap();
+        replica.disk.crash(Crash::Process);
+        (replica.opener.recovery_point, replica.opener.first_dirty_offset) = (recovery_point, first_dirty_offset);
+        replica.log = replica.opener.open();
+
+        let is_cut = replica.files("log").len() == 1;
+        assert_eq!(is_cut, (recovery_point, first_dirty_offset) == (1, None));
+        assert_eq!(replica.log.reader().before_vanished().is_empty(), is_cut);
+        assert_eq!(replica.disk.exists(&path.with_extension("index")).unwrap(), !is_cut);
+    }
+}
+
 #[test]
 fn a_vanished_segment_is_no_loss_once_its_offsets_are_deleted() {
     let (mut replica, ..) = pair(1, true);
