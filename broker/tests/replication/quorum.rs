@@ -97,6 +97,29 @@ fn a_node_that_has_lost_its_separate_metadata_disk_gets_exactly_one_vote_again()
     check_lost_metadata(SEPARATE);
 }
 
+/// After a restore on a voter whose disk had been replaced, the other first voters waited for ever for its first disk.
+#[test]
+fn a_first_voter_without_metadata_joins_a_quorum_whose_disks_are_new() {
+    const CLUSTER_ID: &str = "cmVwbGFjZWQtdm90ZXJzIQ";
+    let mut cluster = Cluster::configure("");
+    let keys =
+        format!("controller.quorum.voters=\ncontroller.quorum.bootstrap.servers={}", cluster.controller_address(1));
+    (1..=2).for_each(|id| cluster.set(id, &keys));
+    let first = |id: i32| {
+        format!(
+            "{id}@{}:{}",
+            cluster.controller_address(id),
+            kafka_uuid::encode(uuid::Uuid::from_bytes([id as u8; 16]))
+        )
+    };
+    cluster.format(1, CLUSTER_ID, &["--standalone"]);
+    cluster.format(2, CLUSTER_ID, &["--initial-controllers", &[1, 2, 3].map(first).join(",")]);
+
+    (1..=2).for_each(|id| cluster.start(id));
+    assert_eq!(cluster.add_controller(2).code, Some(0));
+    cluster.until_voters(&[1, 2]);
+}
+
 #[test]
 fn a_broker_with_a_separate_metadata_disk_takes_the_place_of_the_active_controller() {
     let mut cluster = Cluster::start_with(SEPARATE);

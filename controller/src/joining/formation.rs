@@ -14,7 +14,7 @@ use crate::{
     peers::{
         Peers,
         greeting::{Standing, Welcome},
-        link::{Link, LinkError},
+        link::{Link, LinkError, check_disk},
     },
 };
 
@@ -57,7 +57,7 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
     loop {
         let mut heard = BTreeMap::new();
         let mut silent = Vec::new();
-        let mut asking: FuturesUnordered<_> = others.iter().map(|node| ask(peers, *node)).collect();
+        let mut asking: FuturesUnordered<_> = others.iter().map(|node| ask_voter(peers, *node)).collect();
         // A slow node may be the only one with metadata, so wait for all, unless one reports an existing quorum.
         while !heard.values().any(|standing| *standing == Standing::Formed)
             && let Some((id, answer)) = asking.next().await
@@ -120,6 +120,18 @@ pub(crate) async fn stranger(peers: &Arc<Peers>) -> Option<i32> {
     let is_strange = |founder: Option<Uuid>| founder.is_some_and(|founder| founder != ours);
     let mut seen = join_all(looks).await.into_iter().flatten();
     seen.find(|(_, welcome)| is_strange(welcome.founder)).map(|(id, _)| id)
+}
+
+/// A new quorum needs the disks that the format has named. A quorum that exists may have replaced them since.
+async fn ask_voter(peers: &Arc<Peers>, voter: NodeId) -> (i32, Result<Welcome, LinkError>) {
+    let (id, answer) = ask(peers, NodeId { directory_id: Uuid::nil(), ..voter }).await;
+    let checked = answer.and_then(|welcome| {
+        if welcome.standing != Standing::Formed {
+            check_disk(voter, &welcome)?;
+        }
+        Ok(welcome)
+    });
+    (id, checked)
 }
 
 async fn ask(peers: &Arc<Peers>, node: NodeId) -> (i32, Result<Welcome, LinkError>) {

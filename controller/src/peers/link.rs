@@ -58,6 +58,14 @@ pub(crate) struct Link {
     pub(crate) log_end: Option<LogEnd>,
 }
 
+/// Checks that the node which has answered has the disk that `meant` names, if it names one.
+pub(crate) fn check_disk(meant: NodeId, welcome: &Welcome) -> Result<(), LinkError> {
+    if meant.directory_id.is_nil() || meant.directory_id == welcome.node.directory_id {
+        return Ok(());
+    }
+    Err(LinkError::NotSent(format!("node {} has another disk than the member of the quorum", meant.id)))
+}
+
 impl Link {
     /// A connection to the node `to`: a new one, or else one that the node has opened to answer on it.
     pub(crate) async fn reach(peers: &Arc<Peers>, to: NodeId) -> Result<Self, LinkError> {
@@ -75,12 +83,7 @@ impl Link {
         let at = async |address: Option<VoterAddress>| {
             let address = address.ok_or_else(|| LinkError::NotSent("it has no listener for controllers".to_owned()))?;
             let link = Self::greet(peers, &address.host, address.port, to.id).await?;
-            if !to.directory_id.is_nil() && to.directory_id != link.welcome.node.directory_id {
-                return Err(LinkError::NotSent(format!(
-                    "node {} has another disk than the member of the quorum",
-                    to.id
-                )));
-            }
+            check_disk(to, &link.welcome)?;
             Ok(link)
         };
         or_else(at(first), async { at(second).await.ok() }).await
