@@ -17,19 +17,19 @@ static DIGEST: Mutex<Option<DefaultHasher>> = Mutex::new(None);
 /// The nodes that have logged a damaged segment.
 static DAMAGED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 static WITH_STRAYS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
-/// The first line in which a scrub, a repair or the check of an old log has found something wrong.
-static ALARM: Mutex<Option<String>> = Mutex::new(None);
+/// The lines in which a scrub, a repair or the check of an old log has found something wrong.
+static RAISED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 const ALARMS: [&str; 6] = [
     "A scrub has found damage",
     "differ, and nothing was changed",
-    "cannot be repaired yet",
+    "has damage that cannot be repaired",
     "has rebuilt",
     "has mended the offsets",
     "has other records at the offsets",
 ];
 
-pub(crate) fn take_alarm() -> Option<String> {
-    ALARM.lock().take()
+pub(crate) fn take_alarms() -> Vec<String> {
+    std::mem::take(&mut RAISED.lock())
 }
 
 /// Whether a node has logged a damaged segment since the last call.
@@ -72,7 +72,7 @@ impl Write for Trace {
             }
         }
         if let Some(line) = str::from_utf8(bytes).ok().filter(|line| ALARMS.iter().any(|words| line.contains(words))) {
-            ALARM.lock().get_or_insert_with(|| line.to_owned());
+            RAISED.lock().push(line.to_owned());
         }
         if self.is_shown {
             io::stderr().write_all(bytes)?;

@@ -17,11 +17,22 @@ const HARMFUL: [Kind; 3] = [Kind::Damage, Kind::RemovedFiles, Kind::StoreAcciden
 /// Runs for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     while !HARMFUL.into_iter().any(|kind| cluster.world.has(kind)) {
-        if let Some(alarm) = trace::take_alarm() {
+        if let Some(alarm) = trace::take_alarms().into_iter().find(|it| !follows_partial_election(&cluster, it)) {
             panic!("a false alarm: {alarm}");
         }
         sleep(PAUSE).await;
     }
+}
+
+/// Whether the line reports the rebuild of a diverged log, and an election may have passed that log over.
+fn follows_partial_election(cluster: &Cluster, line: &str) -> bool {
+    let rebuilt = line.split_once("has rebuilt ").filter(|_| line.contains("its leader may lack records"));
+    let Some((topic, index)) = rebuilt.and_then(|(_, rest)| rest.split(' ').next()?.rsplit_once('-')) else {
+        return false;
+    };
+    let election =
+        cluster.image().and_then(|it| Some(it.topics.partition(topic, index.parse().ok()?)?.partial_election_epoch));
+    election.is_none_or(|epoch| epoch >= 0)
 }
 
 /// Waits until each partition with several replicas has been verified once more.
