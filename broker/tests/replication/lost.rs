@@ -144,7 +144,7 @@ fn a_mirror_keeps_the_records_that_its_source_has_lost() {
         source.produce(value);
         until("the mirror has the record", || standby.has(1, value).then_some(()));
     }
-    assert_eq!(standby.error_of_first_fetch(1), 0);
+    assert_eq!(standby.error_of_first_fetch(1), 0, "the mirror has deleted its copy");
     assert_eq!(standby.values()[..3], ["0 first", "1 second", "2 third"]);
 }
 
@@ -170,7 +170,7 @@ fn a_replica_without_its_oldest_segment_replicates_but_does_not_lead() {
     cluster.try_run("leader-election --election-type preferred --topic t --partition 0");
     cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("2"));
     assert_eq!(cluster.produce("fourth"), 3);
-    assert_eq!(cluster.until_in_sync(&[1, 2]).leader_id, 2);
+    assert_eq!(cluster.until_in_sync(&[1, 2]).leader_id, 2, "an incomplete replica leads");
     cluster.doctor_says(&["partition-damaged", "t-0 on broker 1", "oldest segments"]);
     assert!(!cluster.has(1, "first"), "the repair has ended too early for this test");
 
@@ -178,6 +178,24 @@ fn a_replica_without_its_oldest_segment_replicates_but_does_not_lead() {
     cluster.until_in_sync(&[2, 3]);
     assert!(cluster.has(3, "first"));
     until("the replica has left broker 1", || (!cluster.log_of(1, 0).exists()).then_some(()));
+}
+
+/// At the first rate, the large record takes a quarter of an hour.
+#[test]
+fn a_higher_rate_speeds_up_a_repair_that_has_begun() {
+    let mut cluster = with_large_head("log.repair.max.bytes.per.second=1024");
+    cluster.stop(1);
+    cluster.lose_first_batch(1);
+    cluster.start(1);
+    cluster.until_in_sync(&[1, 2]);
+    // Nothing shows that the copy has begun.
+    std::thread::sleep(Duration::from_secs(1));
+    assert!(!cluster.has(1, "first"));
+
+    cluster.run(
+        "configs --entity-type brokers --entity-default --alter --add-config log.repair.max.bytes.per.second=10000000",
+    );
+    until("the repair ends", || cluster.has(1, "first").then_some(()));
 }
 
 /// `milena verify` named `--prefer 1` as the only way out. The sound replica then deleted its records, and quarantined nothing.

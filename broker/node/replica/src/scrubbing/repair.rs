@@ -364,12 +364,15 @@ impl Scrubber {
     }
 
     /// Waits as `log.repair.max.bytes.per.second` asks after these bytes, unless producers wait for the partition.
-    async fn throttle(&self, place: Place, bytes: usize) -> Result<(), Failure> {
-        if !self.node.replicas.is_below_min_in_sync(place) {
+    async fn throttle(&self, place: Place, mut bytes: usize) -> Result<(), Failure> {
+        // In short steps, so that a higher rate or a reassignment ends the wait.
+        while bytes > 0 && !self.node.replicas.is_below_min_in_sync(place) {
             let (now, rate) = (self.host().monotonic(), self.node.settings().log_repair_max_bytes_per_second);
-            let (wait, mut stopping) =
-                (self.repairs.rate.pay(bytes, rate, now).saturating_sub(now), self.stopping.subscribe());
+            let (paid, mut stopping) = (bytes.min(self.piece_bytes()), self.stopping.subscribe());
+            let wait = self.repairs.rate.pay(paid, rate, now).saturating_sub(now);
             _ = timeout(wait, stopping.wait_for(|is_stopping| *is_stopping)).await;
+            self.check_running().and(self.registration(place))?;
+            bytes -= paid;
         }
         self.check_running()
     }
