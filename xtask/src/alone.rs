@@ -18,7 +18,8 @@ use crate::{
 };
 
 /// The tests upgrade from these commits: format 5, the last release, and the first ones with tiering, clusters and mirrors.
-pub(crate) const UPGRADES_FROM: [&str; 5] = ["e9774c1a", "e963696a", "c856783", "79ed68f", FIRST_WITH_MIRRORS];
+pub(crate) const UPGRADES_FROM: [&str; 5] = [LAST_FORMAT, "e963696a", "c856783", "79ed68f", FIRST_WITH_MIRRORS];
+pub(crate) const LAST_FORMAT: &str = "e9774c1a";
 pub(crate) const FIRST_WITH_MIRRORS: &str = "35d4fab1";
 
 /// What the tests of the image and of the package need.

@@ -189,6 +189,8 @@ fn logs_that_recovery_has_found_corrupt_are_no_witnesses() {
     }
     table.return_two(&TOPICS.map(|(name, ..)| name));
     assert!(!table.cluster.log_dir(1).join("synced-0/milena-synced").exists());
-    assert!(fs::read_to_string(table.cluster.log_dir(1).join("milena-logs.integrity")).unwrap().contains("Unconfirmed"));
+    assert!(
+        fs::read_to_string(table.cluster.log_dir(1).join("milena-logs.integrity")).unwrap().contains("Unconfirmed")
+    );
     table.return_all();
 }

@@ -1,9 +1,10 @@
 //! The steps of parts that are more than a command line.
 
 use crate::{
-    alone::{FIRST_WITH_MIRRORS, UPGRADES_FROM, container_tests, earlier_build},
+    alone::{FIRST_WITH_MIRRORS, LAST_FORMAT, UPGRADES_FROM, container_tests, earlier_build},
     architecture::Architecture,
     arm64,
+    built::Built,
     gate::{Entry, Gate},
     release,
     setup::Setup,
@@ -40,6 +41,10 @@ pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
 
     if gate.checks_side_by_side(builds, 1, |_, _| true) {
         gate.tests_side_by_side(upgrades, 2, Entry::Program);
+
+        let mut stale = Built::command(&["test", "--workspace", "--test=binary", "stays_stale_for_an_earlier_release"]);
+        stale.env("MILENA_EARLIER_BIN", earlier_build(LAST_FORMAT)?.1);
+        gate.checks_side_by_side(vec![job(&format!("a stale log goes back to {LAST_FORMAT}"), stale)], 1, |_, _| true);
     }
     Ok(())
 }
