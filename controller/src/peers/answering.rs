@@ -244,6 +244,10 @@ async fn answer_requests(
             // This node is behind, or it was restored and did not lead at the greeting. The next greeting tells which.
             return Ok(None);
         }
+        if is_change && peers.twin(hello).is_some() {
+            // Another process has registered since the greeting. A late registration of this one would displace it.
+            return Ok(None);
+        }
         let Some(answer) = answer_message(request, &mut answered_at, answering).await else { return Ok(Some(stream)) };
         stream.send(&answer.encode()).await?;
     }
