@@ -99,6 +99,8 @@ impl Host {
         let mut findings = before.clone();
         let result = change(&mut findings);
 
+        // A task that is woken must wait for the lock, and not see an empty table.
+        table.has_any.store(true, Ordering::Release);
         if findings.integrity != before.integrity {
             table.is_unsaved.notify_one();
             self.unreported.add([place.0]);
