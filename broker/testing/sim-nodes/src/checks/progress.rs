@@ -21,6 +21,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let patience = cluster.world.patience();
     let (mut well_since, mut late) = (BTreeMap::new(), BTreeSet::new());
     let mut writable_since = process::now();
+    // After an outage, the first node that serves again is progress, too. `None` while no node serves.
+    let mut serving_since = None;
     while !cluster.trouble_left().is_zero() {
         sleep(LOOK_AGAIN).await;
         let now = process::now();
@@ -55,10 +57,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         if !is_writable(&cluster) {
             writable_since = now;
         }
+        serving_since = cluster.nodes().next().map(|_| serving_since.unwrap_or(now));
 
         let history = cluster.history.lock();
         assert!(
-            now <= majority_since.max(history.last_topic) + patience,
+            now <= majority_since.max(history.last_topic).max(serving_since.unwrap_or_default()) + patience,
             "no progress: no topic was created for {patience:?}, and these voters are well: {well_since:?}"
         );
         assert!(
