@@ -25,7 +25,7 @@ impl Broker {
         let Some(process) = self.process.as_mut().filter(|process| process.is_replica) else { return Ok(()) };
         let (reader, dir) = (process.log.reader(), process.log.dir());
         // The simulator of whole nodes rebuilds compacted logs.
-        if world.cleanup_policy.compact {
+        if world.profile.ages || reader.is_compacted() {
             return Ok(());
         }
         let base_offsets: Vec<Offset> = (self.disk.files().into_keys())
@@ -38,7 +38,7 @@ impl Broker {
         let sound = self.disk.bytes(&path).expect("it is listed");
         let is_copied =
             |(source, high_watermark): &Source| source.log_start_offset() <= base_offset && end <= *high_watermark;
-        let Some(damaged) = damage(&sound, !world.profile.ages && sources.iter().any(is_copied), world) else {
+        let Some(damaged) = damage(&sound, sources.iter().any(is_copied), world) else {
             return Ok(());
         };
         self.disk.set_bytes(&path, &damaged);
@@ -60,7 +60,7 @@ impl Broker {
             }
             world.note(format_args!("broker {} has healed {:?}", self.id, mending.mended()));
             let gaps = reader.digest(&question, 0, &mut |_| true).map_err(|error| error.to_string())?.gaps;
-            aim = gaps.first().filter(|_| !world.profile.ages).map(|offset| Aim::Gaps(*offset));
+            aim = gaps.first().map(|offset| Aim::Gaps(*offset));
         }
         process.on_log_changed(world);
         world.history.healings += 1;
