@@ -107,7 +107,7 @@ fn check_reads_all(mut cluster: Cluster, command: &str) {
     reader.until_printed("whole");
     cluster.start(FOURTH);
     reader.until_printed("third");
-    assert_eq!(reader.stdout(), "whole\nfirst\nsecond\nthird\n");
+    assert_eq!(reader.stdout(), "whole\nfirst\nsecond\nthird\n", "the reader has skipped lost records");
 }
 
 /// The earliest offset was that of the first segment that was left, so the consumer skipped records without an error.

@@ -62,7 +62,10 @@ fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
     cluster.start(1);
     cluster.kill(1);
     let integrity = disk.join("milena-logs.integrity");
-    assert!(fs::read_to_string(&integrity).unwrap().contains("ReturnedDisk"), "the returned disk is not doubted");
+    assert!(
+        fs::read_to_string(&integrity).unwrap_or_default().contains("ReturnedDisk"),
+        "the returned disk is not doubted"
+    );
     cluster.start_all();
     cluster.until_in_sync(&[1, 2, 3]);
     let values = cluster.read_all();
