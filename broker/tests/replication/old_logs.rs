@@ -48,7 +48,7 @@ fn any_in_sync_replica_confirms_an_old_log() {
     until_deleted(&cluster, FOURTH);
 }
 
-/// A log that could not be checked became a stray, and nothing tried again.
+/// The broker renamed an old log to `-stray` if no replica responded, and never checked it again.
 #[test]
 fn an_unverified_old_log_waits_and_the_doctor_shows_it() {
     let mut cluster = four_brokers(KEEPING).with_records(&[1, FOURTH]);

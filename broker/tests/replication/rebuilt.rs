@@ -356,7 +356,7 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
     let answer: ProduceResponse = cluster.ask(FOURTH, ApiKey::Produce, 9, &request).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 
-    // This record keeps the first epoch alive. No batch of the second one will survive compaction.
+    // Compaction keeps this record of the first leader epoch, and removes all records of the second.
     let marker_offset = cluster.put("kept", Some("x")) + 1;
     cluster.restart(FOURTH);
     assert_eq!(cluster.until_in_sync(&[2, FOURTH]).leader_id, 2);

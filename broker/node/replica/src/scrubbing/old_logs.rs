@@ -160,13 +160,13 @@ impl Scrubber {
         }
         let uncertain = |reason| Ok(Some(Kept { reason, is_alarm: false }));
         match outcome {
-            // The tier must have what lies before the start of the new replica.
+            // The remote store must have the old log's records below the new replica's log start offset.
             Outcome::Equal => {
                 let tier = self.node.image().tiers.get(log.place.0, log.place.1);
                 let shown = copy.show(&self.node, &tier, new.log_start_offset).await;
                 shown.map(|()| None).map_err(|error| error.to_string())
             }
-            // It may have begun anew meanwhile, and copied a part of a compacted log, without the later records that replace the rest.
+            // That replica may have been emptied meanwhile. A partial copy of a compacted log lacks the newest values of some keys.
             Outcome::Different(Difference { is_of_keys: true, .. }) if !self.is_in_sync(log, broker) => {
                 Err(format!("broker {broker} is not in sync"))
             }

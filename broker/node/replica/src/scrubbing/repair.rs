@@ -186,7 +186,7 @@ impl Scrubber {
             (Target { place, name, log_dir, reader, config: partition.config(), partition: Some(partition) }, None)
         };
 
-        // The operator's last resort waits for no other repair.
+        // `Job::GiveUp` does not wait for the repairs of other partitions.
         let _lane =
             if matches!(job, Job::Fill(_) | Job::Replace(..)) { Some(self.lane(&target, false).await) } else { None };
         self.check_running()?;
@@ -279,7 +279,7 @@ impl Scrubber {
         Ok(self.reading.digest(Arc::clone(reader), question, Urgency::Now).await?.damage)
     }
 
-    /// Asks the other replicas, and decides. A leader that is about to be replaced waits for that.
+    /// Gets the status of the other replicas, and calls `decide`. An incomplete leader first waits for the election of another one.
     async fn decide<T>(
         self: &Arc<Self>,
         target: &Target,

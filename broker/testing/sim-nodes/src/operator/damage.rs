@@ -182,7 +182,7 @@ fn is_being_replaced(disk: &SimDisk, segment: &Path) -> bool {
 fn spoil(disk: &SimDisk, path: &Path) -> Option<Vec<u8>> {
     let mut bytes = disk.bytes(path)?;
     let (position, size) = any_batch(&bytes)?;
-    // No checksum covers the offset and the leader epoch, so a single bit there may be only a difference.
+    // The flipped bit avoids the base offset and the leader epoch, because the checksum does not cover them.
     if rand::random() {
         bytes[position + rand::random_range(BATCH_HEADER_BYTES / 2..size)] ^= 1 << rand::random_range(0..8);
     } else {
