@@ -220,28 +220,9 @@ impl Cluster {
         })
     }
 
-    /// What the leader has, by offset.
+    /// The leader's records, by offset.
     fn read_all(&self) -> BTreeMap<i64, String> {
-        let partition = FetchPartition::default().with_partition(0).with_partition_max_bytes(1 << 20);
-        let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_max_wait_ms(100).with_topics(vec![topic]);
-        let bytes = until("the leader answers", || {
-            let leader = self.partition()?.leader_id.0;
-            let answer: FetchResponse = self.ask(leader, ApiKey::Fetch, 11, &request)?;
-            let row = answer.responses[0].partitions[0].clone();
-            (row.error_code == 0).then_some(row.records)?
-        });
-        let mut values = BTreeMap::new();
-        for batch in batches(&bytes) {
-            let batch = batch.unwrap();
-            let offset = batch.header().base_offset;
-            for record in records(batch.record_bytes(), batch.header().records_count) {
-                let record = record.unwrap();
-                let value = String::from_utf8(record.value.unwrap().to_vec()).unwrap();
-                values.insert(offset + i64::from(record.offset_delta), value);
-            }
-        }
-        values
+        until("the leader answers", || self.served(self.partition()?.leader_id.0, TOPIC)?.ok()).into_iter().collect()
     }
 }
 
