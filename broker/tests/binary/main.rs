@@ -21,6 +21,8 @@ mod replication;
 mod schema_registry;
 mod secured_upgrade;
 mod share_groups;
+#[path = "../operations/small_disk.rs"]
+mod small_disk;
 #[expect(dead_code, reason = "each test program uses another part of it")]
 #[path = "../support/mod.rs"]
 mod support;

@@ -5,6 +5,7 @@ use std::fs;
 use milena_test_nodes::Process;
 
 use super::*;
+use crate::small_disk::SmallDisk;
 
 /// No record expires, and a deleted log goes at once.
 pub(super) const KEEPING: &str = "log.retention.ms=-1\nlog.segment.delete.delay.ms=0\n";
@@ -130,12 +131,13 @@ fn a_share_group_waits_for_lost_records() {
 #[test]
 fn a_mirror_keeps_the_records_that_its_source_has_lost() {
     let mut source = four_brokers(KEEPING).with_records(&[1, FOURTH]);
+    source.create_partitions("expiring", 1, &[1]);
     let mut standby = Cluster(support::lone_node(KEEPING));
     standby.start(1);
     let config = standby.dir().join("source.properties");
     fs::write(&config, format!("bootstrap.servers={}", source.address(1))).unwrap();
     standby.run(&format!("cluster-mirrors --mirror old --create --mirror-config {}", config.display()));
-    standby.run("cluster-mirrors --mirror old --start --topics t");
+    standby.run("cluster-mirrors --mirror old --start --topics t|expiring");
     until("the mirror has all records", || standby.has(1, "third").then_some(()));
 
     source.stop(FOURTH);
@@ -144,13 +146,28 @@ fn a_mirror_keeps_the_records_that_its_source_has_lost() {
         source.produce(value);
         until("the mirror has the record", || standby.has(1, value).then_some(()));
     }
+
+    // The mirror follows the log starts of all its partitions in rounds. Two deletions in another topic show that a round has passed.
+    let deletion = source.dir().join("deletion.json");
+    for start in 1..=2 {
+        source.run("producer-perf-test --topic expiring --num-records 1 --record-size 1 --throughput -1");
+        let end_of = |time: &str| standby.try_run(&format!("get-offsets --topic expiring --time {time}")).stdout;
+        until("the mirror has the record", || (end_of("latest") == format!("expiring:0:{start}\n")).then_some(()));
+        let partition = format!(r#"{{"topic":"expiring","partition":0,"offset":{start}}}"#);
+        fs::write(&deletion, format!(r#"{{"version":1,"partitions":[{partition}]}}"#)).unwrap();
+        source.run(&format!("delete-records --offset-json-file {}", deletion.display()));
+        until("the mirror has deleted it", || (end_of("earliest") == end_of("latest")).then_some(()));
+    }
     assert_eq!(standby.error_of_first_fetch(1), 0, "the mirror has deleted its copy");
     assert_eq!(standby.values()[..3], ["0 first", "1 second", "2 third"]);
 }
 
 /// Brokers 1 and 2 have three records. The first is so large that a low rate or a small disk holds up its repair.
 fn with_large_head(keys: &str) -> Cluster {
-    let cluster = Cluster::start_with(&format!("{KEEPING}{keys}"));
+    put_large_head(Cluster::start_with(&format!("{KEEPING}{keys}")))
+}
+
+fn put_large_head(cluster: Cluster) -> Cluster {
     cluster.create_partitions(TOPIC, 1, &[1, 2]);
     cluster.until_in_sync(&[1, 2]);
     _ = [&"first".repeat(180_000), "second", "third"].map(|value| cluster.produce(value));
@@ -195,6 +212,31 @@ fn a_higher_rate_speeds_up_a_repair_that_has_begun() {
     cluster.run(
         "configs --entity-type brokers --entity-default --alter --add-config log.repair.max.bytes.per.second=10000000",
     );
+    until("the repair ends", || cluster.has(1, "first").then_some(()));
+}
+
+/// An operator had removed old segments to free a disk. The broker copied them back until the disk was full, again and again.
+#[test]
+#[ignore = "needs root"]
+fn a_repair_waits_for_disk_space() {
+    let mut cluster = Cluster::configure(KEEPING);
+    let disk = SmallDisk::mount(cluster.log_dir(1));
+    cluster.start_all();
+    let mut cluster = put_large_head(cluster);
+    cluster.stop(1);
+    cluster.lose_first_batch(1);
+    // The record would fit into the 3 MiB that are left, but a repair leaves a twentieth of the disk free.
+    let space = rustix::fs::statvfs(&disk.0).unwrap();
+    let ballast = disk.0.join("ballast");
+    fs::write(&ballast, vec![0; (space.f_bavail * space.f_frsize) as usize - (3 << 20)]).unwrap();
+    cluster.start(1);
+
+    cluster.doctor_says(&["t-0 on broker 1", "bytes of disk space", "reassign the partition"]);
+    cluster.until_in_sync(&[1, 2]);
+    assert_eq!(cluster.produce("fourth"), 3);
+    assert!(!cluster.has(1, "first"), "the repair has filled the disk");
+
+    fs::remove_file(ballast).unwrap();
     until("the repair ends", || cluster.has(1, "first").then_some(()));
 }
 

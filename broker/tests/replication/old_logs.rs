@@ -69,3 +69,24 @@ fn an_unverified_old_log_waits_and_the_doctor_shows_it() {
         (!cluster.try_run("doctor --json").stdout.contains("old-log-unverified")).then_some(())
     });
 }
+
+/// One check ran at a time. Small logs waited behind a large one for so long that their tombstones expired, and became strays.
+#[test]
+fn a_small_old_log_does_not_wait_for_the_check_of_a_large_one() {
+    // The large log takes more than five minutes at this rate.
+    let cluster = Cluster::start_with(&format!("{KEEPING}log.repair.max.bytes.per.second=50000"));
+    cluster.create_partitions("large", 1, &[1, 2]);
+    cluster.run("producer-perf-test --topic large --num-records 200 --record-size 100000 --throughput -1");
+    let cluster = cluster.with_records(&[1, 2]);
+
+    let plan = cluster.dir().join("plan.json");
+    std::fs::write(&plan, r#"{"version":1,"partitions":[{"topic":"large","partition":0,"replicas":[1]}]}"#).unwrap();
+    cluster.run(&format!("reassign-partitions --execute --reassignment-json-file {}", plan.display()));
+    let large = until("the large log has left broker 2", || cluster.lying_in(2, "-delete").pop());
+
+    cluster.reassign(&[1]);
+    until("only the large log is left", || {
+        (!cluster.log_of(2, 0).exists() && cluster.lying_in(2, "-delete") == [large.as_str()]).then_some(())
+    });
+    assert_eq!(cluster.lying_in(2, "-stray"), [""; 0]);
+}

@@ -4,6 +4,7 @@ use std::fs;
 
 use milena_protocol::record_batch::recompute_crc;
 
+use super::aged::COMPACTING;
 use super::*;
 
 const VALUES: [&str; 3] = ["first", "second", "third"];
@@ -244,6 +245,29 @@ fn a_replica_that_is_not_compacted_equals_one_that_is() {
     until("broker 1 has compacted", || (cluster.has(1, "new") && !cluster.has(1, "deleted")).then_some(()));
     assert!(cluster.has(2, "old"));
     assert_eq!(cluster.verify(""), (0, ALL_EQUAL.to_owned()));
+}
+
+/// A scrub keeps 64 segments open. The cleaner replaced the later ones meanwhile, so no scrub reached the end.
+#[test]
+fn a_busy_compacted_partition_with_many_segments_is_verified() {
+    let cluster =
+        Cluster::start_with(&format!("{COMPACTING}log.scrub.interval.ms=-1\nlog.scrub.max.bytes.per.second=400000"));
+    cluster.create_topic(&[1, 2]);
+    // The cleaner cannot merge two segments. The values are large, because the rate slows a scrub only every 64 KiB.
+    cluster.alter_config(ConfigResourceType::Topic, "internal.segment.bytes", Some("12000"));
+    let value = "x".repeat(8_000);
+    for key in 0..100 {
+        cluster.put(&key.to_string(), Some(&value));
+    }
+
+    cluster.run("configs --entity-type brokers --entity-default --alter --add-config log.scrub.interval.ms=500");
+    let mut later_keys = (90..100).cycle();
+    until("a scrub has verified the partition", || {
+        for key in later_keys.by_ref().take(3) {
+            cluster.put(&key.to_string(), Some(&value));
+        }
+        cluster.try_run("doctor --json").stdout.contains("\"t-0\": \"20").then_some(())
+    });
 }
 
 #[test]

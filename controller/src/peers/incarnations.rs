@@ -78,14 +78,24 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{sync::Arc, time::Duration};
 
     use milena_metadata::{
         MetadataImage, Record,
         record::{BrokerEndpoint, RegisterBrokerRecord},
     };
+    use milena_net::{
+        PeerStream,
+        listener::{Listener, SocketOptions},
+    };
+    use milena_storage::env::ManualClock;
 
     use super::*;
+    use crate::peers::{
+        answering::{Answering, serve},
+        greeting::{Standing, Welcome},
+        message::{Answer, Request, Role},
+    };
     use crate::{changes::Published, config::ControllerConfig, node::NodeId};
 
     const RUNNING: Uuid = Uuid::from_u128(7);
@@ -129,6 +139,46 @@ mod tests {
         assert!(peers.twin(&hello(4, Some(8))).is_some());
         drop(second);
         assert_eq!(peers.twin(&hello(4, Some(8))), None);
+    }
+
+    /// Accepts every change.
+    struct Accepting;
+
+    impl Answering for Accepting {
+        fn standing(&self) -> Standing {
+            Standing::Formed
+        }
+
+        async fn confirms_leadership(&self) -> bool {
+            true
+        }
+
+        async fn answer(&self, _: Request, _: tokio::time::Instant) -> Answer {
+            Answer::Joined
+        }
+    }
+
+    /// The controller looked for a second process only at the greeting. A delayed registration then displaced the running broker.
+    #[tokio::test]
+    async fn an_earlier_process_changes_nothing_once_the_registered_one_has_connected() {
+        let peers = peers(false);
+        let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 1 };
+        let listener = Listener::bind(&["127.0.0.1"], 0, options).unwrap().remove(0);
+        let (port, clock) = (listener.address().port(), Arc::new(ManualClock::default()));
+        tokio::spawn(serve(vec![(listener, crate::Access::default())], clock, Arc::clone(&peers), Arc::new(Accepting)));
+
+        let mut earlier = PeerStream::connect("127.0.0.1", port, Duration::from_mins(1)).await.unwrap();
+        let mut call = async |message: &[u8]| {
+            earlier.send(message).await.unwrap();
+            earlier.receive(1 << 20).await.unwrap()
+        };
+        let hello = hello(4, Some(8));
+        assert!(Welcome::decode(call(&hello.encode()).await.unwrap()).unwrap().is_ok());
+        let change = Request::Join { member: hello.from, role: Role::Observer }.encode();
+        assert_eq!(call(&change).await.and_then(Answer::decode), Some(Answer::Joined));
+
+        let _running = peers.incarnations.connected(Some(RUNNING));
+        assert_eq!(call(&change).await, None);
     }
 
     #[test]
