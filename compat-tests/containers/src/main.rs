@@ -58,6 +58,7 @@ const RELEASE_TESTS: &[Test] = &[
     ("release/packages", release::packages),
     ("release/image-roots", release::image_roots),
     ("release/image-in-docker", release::image_in_docker),
+    ("release/image-tags", release::image_tags),
     ("release/image-sources", release::image_sources),
     ("release/chart", release::chart),
     ("release/licences", release::licences),

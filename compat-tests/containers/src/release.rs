@@ -109,7 +109,7 @@ pub(crate) fn packages() -> Outcome {
 pub(crate) fn image_roots() -> Outcome {
     for [name, cpu, machine] in [AMD64, ARM64] {
         let (root, archive) = (format!("root-{name}"), unpacked_archive(name)?);
-        run(&format!("{} oci:layout:{name}", copy_image(name)))?;
+        run(&format!("{} oci:layout:{name}", copy_image(name, VERSION)))?;
         run(&format!("umoci raw unpack --image layout:{name} {root}"))?;
         run(&format!("cmp {root}/usr/bin/milena {archive}/bin/milena"))?;
         run(&format!("diff -r {root}/usr/share/doc/milena/licenses {archive}/licenses"))?;
@@ -128,7 +128,7 @@ pub(crate) fn image_roots() -> Outcome {
 }
 
 pub(crate) fn image_in_docker() -> Outcome {
-    run(&format!("{} docker-daemon:released:latest", copy_image("amd64")))?;
+    run(&format!("{} docker-daemon:released:latest", copy_image("amd64", VERSION)))?;
     run("docker run -d --read-only --cap-drop ALL --health-interval 0.5s -p 9092:9092 released")?;
     engine::all_healthy()?;
     round_trip("localhost:9092")?;
@@ -137,6 +137,12 @@ pub(crate) fn image_in_docker() -> Outcome {
         VERSION,
     )?;
     run(SAME_AS_DOCKER_BUILD).map(drop)
+}
+
+/// Both tags name the same index, and so the same image of each architecture.
+pub(crate) fn image_tags() -> Outcome {
+    let [of_version, for_testcontainers] = [VERSION, "8.0.0"].map(|tag| format!("skopeo inspect --raw {}", image(tag)));
+    expect(&for_testcontainers, &run(&of_version)?)
 }
 
 /// `dpkg-source` checks the checksums of what it unpacks.
@@ -193,8 +199,13 @@ fn old_glibc(name: &str, cpu: &str) -> String {
 }
 
 /// The start of a command that copies one architecture of the image. The destination follows.
-fn copy_image(name: &str) -> String {
-    format!("skopeo copy --override-arch {name} oci-archive:\"$RELEASE\"/milena-{VERSION}-image.oci.tar")
+fn copy_image(name: &str, tag: &str) -> String {
+    format!("skopeo copy --override-arch {name} {}", image(tag))
+}
+
+/// The image with this tag, as skopeo names it.
+fn image(tag: &str) -> String {
+    format!("oci-archive:\"$RELEASE\"/milena-{VERSION}-image.oci.tar:{tag}")
 }
 
 /// A broker on port 9092. Dropping it kills the process.

@@ -15,6 +15,10 @@ use crate::{
     tools::Tools,
 };
 
+/// The second tag of every release. Testcontainers for Node and Python take the tag for a version of Confluent's platform,
+/// and Node's module chooses KRaft from this one on.
+const TESTCONTAINERS_TAG: &str = "8.0.0";
+
 /// Writes `layer.tar`. The owners of its files exist only within one run of fakeroot.
 const LAYER: &str = r#"
 umask 022
@@ -38,9 +42,13 @@ pub(super) fn build(binaries: &[PathBuf], licences: &Path, parts: &Path, archive
         manifests.push(layout.add_image(&dir.join("layer.tar"), architecture)?);
     }
 
-    let mut index = layout.add_document("index", json!({ "manifests": manifests }))?;
-    index["annotations"] = json!({ "org.opencontainers.image.ref.name": VERSION });
-    fs::write(layout.0.join("index.json"), json!({ "schemaVersion": 2, "manifests": [index] }).to_string())?;
+    let index = layout.add_document("index", json!({ "manifests": manifests }))?;
+    let tagged = [VERSION, TESTCONTAINERS_TAG].map(|tag| {
+        let mut index = index.clone();
+        index["annotations"] = json!({ "org.opencontainers.image.ref.name": tag });
+        index
+    });
+    fs::write(layout.0.join("index.json"), json!({ "schemaVersion": 2, "manifests": tagged }).to_string())?;
     fs::write(layout.0.join("oci-layout"), r#"{"imageLayoutVersion":"1.0.0"}"#)?;
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cf"]).arg(archive);
