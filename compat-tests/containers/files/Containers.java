@@ -18,23 +18,32 @@ public class Containers {
     private static final Duration PATIENCE = Duration.ofMinutes(2);
 
     public static void main(String[] arguments) throws Exception {
-        var apache = DockerImageName.parse("milena").asCompatibleSubstituteFor("apache/kafka");
-        var confluent = DockerImageName.parse("milena").asCompatibleSubstituteFor("confluentinc/cp-kafka");
-        use("apache", new KafkaContainer(apache), it -> it.getBootstrapServers());
-        use("confluent", new ConfluentKafkaContainer(confluent), it -> it.getBootstrapServers());
-        use("zookeeper", new org.testcontainers.containers.KafkaContainer(confluent), it -> it.getBootstrapServers());
-        use("kraft", new org.testcontainers.containers.KafkaContainer(confluent).withKraft(), it -> it.getBootstrapServers());
+        var image = DockerImageName.parse("milena:8.0.0").asCompatibleSubstituteFor("apache/kafka");
+        try (var kafka = new KafkaContainer(image)) {
+            kafka.start();
+            runTest(kafka.getBootstrapServers());
+        }
+
+        var confluent = DockerImageName.parse("milena:8.0.0").asCompatibleSubstituteFor("confluentinc/cp-kafka");
+        use(new ConfluentKafkaContainer(confluent), it -> it.getBootstrapServers());
+        use(new org.testcontainers.containers.KafkaContainer(confluent), it -> it.getBootstrapServers());
+        use(new org.testcontainers.containers.KafkaContainer(confluent).withKraft(), it -> it.getBootstrapServers());
     }
 
-    private static <C extends GenericContainer<?>> void use(String name, C container, Function<C, String> address) throws Exception {
-        container.withLogConsumer(line -> System.err.print(line.getUtf8String()));
-        container.withStartupTimeout(PATIENCE).start();
+    private static <C extends GenericContainer<?>> void use(C container, Function<C, String> address) throws Exception {
+        try (container) {
+            container.withLogConsumer(line -> System.err.print(line.getUtf8String()));
+            container.withStartupTimeout(PATIENCE).start();
+            runTest(address.apply(container));
+        }
+    }
+
+    private static void runTest(String address) throws Exception {
         Map<String, Object> settings = Map.of(
-            "bootstrap.servers", address.apply(container), "group.id", "test", "auto.offset.reset", "earliest", "fetch.max.wait.ms", 10);
-        try (container;
-                var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+            "bootstrap.servers", address, "group.id", "test", "auto.offset.reset", "earliest", "fetch.max.wait.ms", 10);
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
                 var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
-            producer.send(new ProducerRecord<>("names", name)).get();
+            producer.send(new ProducerRecord<>("names", "java")).get();
             consumer.subscribe(List.of("names"));
             consumer.poll(PATIENCE).forEach(record -> System.out.println(record.value()));
         }

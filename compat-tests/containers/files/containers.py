@@ -4,11 +4,15 @@ import subprocess
 
 from testcontainers.community.kafka import KafkaContainer
 
-IMAGE = "milena:7.6.0"
 
-for name, container in [("zookeeper", KafkaContainer(IMAGE)), ("kraft", KafkaContainer(IMAGE).with_kraft())]:
-    container.start(timeout=120)
-    kcat = ["kcat", "-m", "60", "-b", container.get_bootstrap_server(), "-t", "names"]
-    subprocess.run([*kcat, "-P"], input=name.encode(), check=True)
+def run_test(address: str) -> None:
+    kcat = ["kcat", "-m", "60", "-b", address, "-t", "names"]
+    subprocess.run([*kcat, "-P"], input=b"python", check=True)
     subprocess.run([*kcat, "-C", "-o", "beginning", "-c", "1"], check=True)
-    container.stop()
+
+
+with KafkaContainer("milena:8.0.0").with_kraft() as kafka:
+    run_test(kafka.get_bootstrap_server())
+
+with KafkaContainer("milena:8.0.0") as with_zookeeper:
+    run_test(with_zookeeper.get_bootstrap_server())

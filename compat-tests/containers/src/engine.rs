@@ -28,7 +28,7 @@ mkdir checkout && cd checkout
 cp -r "$WORKSPACE"/{docker,docs} .
 for base in $(sed -nE 's/^ARG (RUST|DEBIAN)=//p' docker/Dockerfile); do docker tag clean-debian $base; done
 strip -o docker/milena "$MILENA_BIN"
-docker build -f docker/Dockerfile -t milena -t built ."#;
+docker build -f docker/Dockerfile -t milena -t milena:8.0.0 -t built ."#;
 
 pub(crate) struct Engine(Child);
 

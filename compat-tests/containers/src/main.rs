@@ -14,6 +14,7 @@ mod libraries;
 mod page;
 mod release;
 mod shell;
+mod snippets;
 #[cfg(feature = "testcontainers")]
 mod testcontainers;
 
@@ -37,12 +38,16 @@ const TESTS: &[Test] = &[
     ("image/variables", compose::variables_of_other_images),
     ("image/scripts", image::server_scripts),
     ("image/secured", compose::secured),
+    ("testcontainers/snippets", snippets::are_in_the_programs),
     #[cfg(feature = "testcontainers")]
     ("testcontainers/rust-apache", testcontainers::apache),
     #[cfg(feature = "testcontainers")]
     ("testcontainers/rust-confluent", testcontainers::confluent),
     ("testcontainers/java", libraries::java),
+    ("testcontainers/go", libraries::go),
+    ("testcontainers/go-sigterm", libraries::go_sigterm),
     ("testcontainers/python", libraries::python),
+    ("testcontainers/node", libraries::node),
     ("compose/one-node", compose::one_node),
     ("compose/three-nodes", compose::three_nodes),
     ("guide/compose-file", guides::compose_file),

@@ -1,25 +1,21 @@
 //! The Kafka modules of Testcontainers for Rust, of which only the image's name is changed.
 
-use std::time::Duration;
-
 use testcontainers_modules::{
-    kafka::{self, apache},
-    testcontainers::{Image, ImageExt as _, core::ContainerPort, runners::SyncRunner as _},
+    kafka::apache,
+    testcontainers::{ImageExt as _, runners::SyncRunner as _},
 };
 
-use crate::{Outcome, shell::round_trip};
+use crate::{Outcome, shell::round_trip as run_test};
 
 pub(crate) fn apache() -> Outcome {
-    start(apache::Kafka::default(), apache::KAFKA_PORT)
+    let container = apache::Kafka::default().with_name("milena").with_tag("8.0.0").start()?;
+    run_test(&format!("127.0.0.1:{}", container.get_host_port_ipv4(apache::KAFKA_PORT)?))
 }
 
 /// It starts a ZooKeeper in the container, and sets `advertised.listeners` when the broker runs.
 pub(crate) fn confluent() -> Outcome {
-    start(kafka::Kafka::default(), kafka::KAFKA_PORT)
-}
+    use testcontainers_modules::kafka;
 
-fn start(module: impl Image, port: ContainerPort) -> Outcome {
-    let container =
-        module.with_name("milena").with_tag("latest").with_startup_timeout(Duration::from_mins(2)).start()?;
-    round_trip(&format!("127.0.0.1:{}", container.get_host_port_ipv4(port)?))
+    let container = kafka::Kafka::default().with_name("milena").with_tag("8.0.0").start()?;
+    run_test(&format!("127.0.0.1:{}", container.get_host_port_ipv4(kafka::KAFKA_PORT)?))
 }

@@ -10,7 +10,7 @@ const PYTHON_CODECS: [&str; 5] =
     ["grpcio-tools==1.86.1", "fastavro==1.14.0", "avro==1.12.2", "protobuf==7.37.1", "jsonschema==4.26.0"];
 const MYPY: &str = "mypy==2.5.0";
 const RUFF: &str = "ruff==0.17.8";
-const PYTHON_LINTS: &str = "python-lints";
+pub(super) const PYTHON_LINTS: &str = "python-lints";
 const PYTHON_FILES: [&str; 4] = [
     "compat-tests/python/schemas.py",
     "compat-tests/python/schema_samples.py",
@@ -47,7 +47,7 @@ impl Tools {
         self.install_node_packages("oidc-provider", &OIDC_PACKAGES)
     }
 
-    fn install_node_packages(&self, folder: &str, packages: &[&str]) -> Outcome {
+    pub(super) fn install_node_packages(&self, folder: &str, packages: &[&str]) -> Outcome {
         let node = self.dir.join(folder);
         let (complete, names) = (node.join("complete"), packages.join(" "));
         if !fs::read_to_string(&complete).is_ok_and(|installed| installed == names) {
@@ -60,11 +60,12 @@ impl Tools {
         Ok(())
     }
 
-    /// Installs the linters of Python, TypeScript, and Java's Avro.
+    /// Installs the linters of Python, TypeScript, and the libraries that only the lints need in the gate.
     pub(super) fn install_linters(&self) -> Outcome {
         self.install_python(PYTHON_LINTS, MYPY, &[RUFF])?;
         self.install_npm("typescript", TYPESCRIPT_VERSION)?;
         self.install_oidc_provider()?;
+        self.install_testcontainers()?;
         if self.dir.join(format!("avro/avro-{AVRO_VERSION}.jar")).exists() {
             return Ok(());
         }
@@ -108,6 +109,7 @@ impl Tools {
             run(tsc.arg(file).current_dir(self.dir.join(folder)))?;
         }
 
+        self.lint_testcontainers_programs()?;
         self.check_go_format()?;
         download(self.go()?.args(["vet", super::GO_COMPILER_FLAGS, "./..."]).current_dir(sources.join("go")))
     }
