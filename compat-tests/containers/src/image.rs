@@ -63,6 +63,18 @@ pub(crate) fn finds_a_volume_of_another_user() -> Outcome {
     expect(&format!("{info} | grep -o cluster.id=of-kafka"), "cluster.id=of-kafka")
 }
 
+/// The command is that of `docs/containers.md`.
+pub(crate) fn serves_the_schema_registry() -> Outcome {
+    run("docker run -d -p 9092:9092 -p 127.0.0.1:8081:8081 -e KAFKA_SCHEMA_REGISTRY_LISTENER=http://:8081 \
+         -e KAFKA_SCHEMA_REGISTRY_ANONYMOUS_ACCESS=write milena")?;
+    engine::all_healthy()?;
+
+    let wget = "docker run --rm --network host milena wget -qO-";
+    let schema = r#"--header 'Content-Type: application/json' --post-data '{"schema": "\"string\""}'"#;
+    until(&format!("{wget} {schema} http://127.0.0.1:8081/subjects/names/versions"))?;
+    expect(&format!("{wget} http://127.0.0.1:8081/subjects"), r#"["names"]"#)
+}
+
 /// In a container, `kafka-server-stop.sh` finds no brokers of other tests.
 pub(crate) fn server_scripts() -> Outcome {
     expect("docker run -i milena bash -e <\"$FILES\"/server-scripts.sh", "2 ended with 143\n1 serves\n1 ended with 143")

@@ -38,6 +38,7 @@ const TESTS: &[Test] = &[
     ("image/variables", compose::variables_of_other_images),
     ("image/scripts", image::server_scripts),
     ("image/secured", compose::secured),
+    ("image/schema-registry", image::serves_the_schema_registry),
     ("testcontainers/snippets", snippets::are_in_the_programs),
     #[cfg(feature = "testcontainers")]
     ("testcontainers/rust-apache", testcontainers::apache),
