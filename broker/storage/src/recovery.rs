@@ -184,6 +184,9 @@ impl Loader<'_> {
                 self.remove(name)?;
             }
         }
+        // A segment has several indexes.
+        self.vanished.sort_unstable();
+        self.vanished.dedup();
         Ok((files, snapshots))
     }
 
@@ -281,7 +284,7 @@ impl Loader<'_> {
         // An epoch that began at the log end has no records yet; it stays, and the next one replaces it.
         leader_epochs_changed |= leader_epochs.truncate_from_end(log_end_offset.saturating_add(1));
         // The epochs of a tiered log may begin in the tier.
-        let may_be_lost = log_start_offset < log_end_offset && !open.config.remote_storage_enable;
+        let may_be_lost = !open.config.remote_storage_enable;
         let began = leader_epochs.entries().first().map(|first| first.start_offset.max(open.log_start_offset));
         let lost_from = began.filter(|began| may_be_lost && *began < log_start_offset);
         leader_epochs_changed |= leader_epochs.truncate_from_start(lost_from.unwrap_or(log_start_offset));

@@ -7,6 +7,7 @@ mod check;
 mod timestamps;
 mod upload;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
@@ -195,6 +196,21 @@ impl LogReader {
         closed.map(|index| view.segments[index].base_offset()).collect()
     }
 
+    /// The offsets of each segment that has vanished from a compacted log.
+    pub fn vanished(&self) -> Vec<Range<Offset>> {
+        let view = self.view.read();
+        let bases = view.vanished.iter().flat_map(|bases| bases.iter()).filter(|base| **base > view.log_start_offset);
+        bases.map(|base| *base..view.end_of(view.segment_of(*base))).collect()
+    }
+
+    /// The base offsets of the closed segments of a compacted log that end before their indexes do. Reads one entry of each index.
+    pub fn shortened_segments(&self) -> Vec<Offset> {
+        let view = self.view();
+        let closed = view.segments.iter().take(if view.may_have_holes { view.segments.len() - 1 } else { 0 });
+        // A scrub reports an index that cannot be read.
+        closed.filter(|it| it.is_shorter_than_index().unwrap_or(false)).map(|it| it.base_offset()).collect()
+    }
+
     /// Whether a segment with records begins at this offset, or a closed one without any.
     pub fn has_segment(&self, base_offset: Offset) -> bool {
         let view = self.view.read();
@@ -220,14 +236,14 @@ impl LogReader {
     }
 
     /// The offsets that the segment with this offset may hold.
-    pub fn segment_around(&self, offset: Offset) -> std::ops::Range<Offset> {
+    pub fn segment_around(&self, offset: Offset) -> Range<Offset> {
         let view = self.view.read();
         let index = view.segment_of(offset);
         view.segments[index].base_offset()..view.end_of(index)
     }
 
     /// Bytes of the segments that hold these offsets.
-    pub fn bytes_of_segments(&self, offsets: &std::ops::Range<Offset>) -> u64 {
+    pub fn bytes_of_segments(&self, offsets: &Range<Offset>) -> u64 {
         let view = self.view();
         (view.segment_of(offsets.start)..=view.segment_of(offsets.end - 1)).map(|index| view.limit(index)).sum()
     }
@@ -523,7 +539,7 @@ impl View {
     /// Whether a hole between a segment and the next one is no sign of damage.
     pub(crate) fn may_end_early(&self, index: usize) -> bool {
         let is_wide = |segment: &Arc<Segment>| self.end_of(index + 1) - segment.base_offset() >= WIDE_GAP;
-        (self.may_have_holes && !self.precedes_vanished(index)) || self.segments.get(index).is_some_and(is_wide)
+        (self.may_have_holes || self.segments.get(index).is_some_and(is_wide)) && !self.precedes_vanished(index)
     }
 
     fn precedes_vanished(&self, index: usize) -> bool {

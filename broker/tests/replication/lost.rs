@@ -81,6 +81,25 @@ fn an_assigned_replica_quarantines_the_records_that_the_operator_has_given_up() 
     assert!(quarantined(&cluster, FOURTH).contains("first"));
 }
 
+/// A log whose only segment was empty ignored the evidence of its loss. It led, and the other replica deleted all records.
+#[test]
+fn a_log_that_keeps_only_an_empty_segment_gets_its_records_back() {
+    let mut cluster = Cluster::start_with(KEEPING).with_records(&[1, 2]);
+    cluster.stop(1);
+    for extension in ["log", "index", "timeindex"] {
+        let file = |offset: i64| cluster.log_of(1, 0).join(format!("{offset:020}.{extension}"));
+        fs::remove_file(file(0)).unwrap();
+        fs::write(file(3), "").unwrap();
+    }
+    cluster.start(1);
+    until("broker 1 leads", || {
+        cluster.try_run("leader-election --election-type preferred --topic t --partition 0");
+        cluster.partition().filter(|it| it.leader_id == 1)
+    });
+    assert_eq!(cluster.error_of_first_fetch(1), 0, "the records count as deleted");
+    assert_eq!(cluster.values(), ["0 first", "1 second", "2 third"]);
+}
+
 /// Broker 1 leads without the first record of partition 0, and the replica that has it is stopped. Partition 1 is whole. A reader
 /// that has its record `whole` has begun to fetch.
 fn awaiting_the_oldest_record() -> Cluster {

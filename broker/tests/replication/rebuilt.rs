@@ -4,11 +4,12 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
-    GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, GroupId, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetFetchRequest, OffsetFetchResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
 use super::aged::COMPACTING;
@@ -201,6 +202,124 @@ fn indexes_without_their_segment_cause_a_rebuild() {
     cluster.start(1);
     assert_eq!(groups_with_offsets(&cluster), GROUPS);
     cluster.until_printed(1, "has rebuilt __consumer_offsets-0 from the log of broker 2");
+}
+
+/// Each record has its own segment. The tombstone at offset 2 deletes the first one.
+fn with_tombstone(keys: &str) -> Cluster {
+    let cluster = Cluster::start_with(&format!("{COMPACTING}{NO_CLEANER}\nlog.index.interval.bytes=1\n{keys}"));
+    cluster.create_partitions(TOPIC, 1, &[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    for (key, value) in [("key", Some("deleted")), ("a", Some("a")), ("key", None), ("b", Some("b")), ("c", Some("c"))]
+    {
+        cluster.put(key, value);
+    }
+    cluster
+}
+
+fn segment_at(cluster: &Cluster, id: i32, offset: i64) -> PathBuf {
+    cluster.log_of(id, 0).join(format!("{offset:020}.log"))
+}
+
+/// The startup took the hole for the work of compaction, so the deleted key came back.
+#[test]
+fn an_emptied_segment_causes_a_rebuild() {
+    let mut cluster = with_tombstone("");
+    cluster.stop(1);
+    let segment = segment_at(&cluster, 1, 2);
+    fs::write(&segment, "").unwrap();
+    // The entry of a second batch at byte 70.
+    fs::write(segment.with_extension("index"), [0, 0, 0, 0, 0, 0, 0, 70]).unwrap();
+    cluster.start(1);
+    cluster.until_printed(1, "has rebuilt t-0 from the log of broker 2");
+    until("the key is deleted", || (cluster.values_of(1, "key").pop() == Some(None)).then_some(()));
+}
+
+/// The copy lacked the index that showed the loss. After a restart the replica counted as complete, without its tombstone.
+#[test]
+fn a_corrupt_log_does_not_move_to_another_log_dir() {
+    let mut cluster = with_tombstone("log.dirs=DIR,DIR-2");
+    let other = |cluster: &Cluster| cluster.dir().join("node-1-2");
+    let is_in_first = cluster.log_of(1, 0).exists();
+    let (from, to) =
+        if is_in_first { (cluster.log_dir(1), other(&cluster)) } else { (other(&cluster), cluster.log_dir(1)) };
+    cluster.stop(2);
+    cluster.stop(1);
+    fs::remove_file(from.join("t-0/00000000000000000002.log")).unwrap();
+    cluster.start(1);
+
+    let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
+    let dir = AlterReplicaLogDir::default().with_path(to.display().to_string().into()).with_topics(vec![topic]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    let answer: AlterReplicaLogDirsResponse = cluster.ask(1, ApiKey::AlterReplicaLogDirs, 2, &request).unwrap();
+    assert_eq!(answer.results[0].partitions[0].error_code, 0);
+    cluster.until_printed(1, "start the move again after its repair");
+
+    cluster.start(2);
+    cluster.until_printed(1, "has rebuilt t-0 from the log of broker 2");
+    assert!(from.join("t-0").exists());
+}
+
+/// Kafka goes on after that. Here a consumer took one replica after the other offline.
+#[test]
+fn a_segment_that_an_operator_removes_everywhere_is_given_up() {
+    let mut cluster = with_tombstone("");
+    for id in [2, 1] {
+        cluster.stop(id);
+        fs::remove_file(segment_at(&cluster, id, 1)).unwrap();
+    }
+    // A consumer meets the hole while the other replica may still have the records.
+    cluster.start(1);
+    until("the replica is offline", || {
+        (cluster.served(1, TOPIC)? == Err(ResponseError::KafkaStorageError.code())).then_some(())
+    });
+    cluster.start(2);
+
+    until("the loss is logged", || (cluster.log(1) + &cluster.log(2)).find("The offsets 1 of t-0 are lost"));
+    cluster.until_in_sync(&[1, 2]);
+    assert_eq!(cluster.values(), ["0 deleted", "3 b", "4 c"]);
+    until("the replicas are equal", || (cluster.verify("").0 == 0).then_some(()));
+}
+
+/// Broker 1 lacks its oldest segment, and is elected uncleanly. Broker 2 is complete, and has `later` records.
+fn with_incomplete_leader(later: &[&str]) -> Cluster {
+    let mut cluster = with_tombstone("");
+    cluster.stop(1);
+    for value in later {
+        cluster.put(value, Some(value));
+    }
+    cluster.stop(2);
+    remove_segment(&segment_at(&cluster, 1, 0), &["log", "index", "timeindex"]);
+    cluster.start(1);
+    elect_uncleanly(&cluster, 1);
+    cluster.start(2);
+    cluster
+}
+
+fn elect_uncleanly(cluster: &Cluster, id: i32) {
+    until("the broker leads", || {
+        cluster.try_run("leader-election --election-type unclean --topic t --partition 0");
+        cluster.partition().filter(|it| it.leader_id == id)
+    });
+}
+
+/// The follower waited for a complete leader to be rebuilt from, and the leader for the follower's oldest records.
+#[test]
+fn a_replica_that_was_passed_over_repairs_its_incomplete_leader() {
+    let mut cluster = with_incomplete_leader(&[]);
+    cluster.until_printed(1, "has rebuilt t-0 from the log of broker 2");
+    cluster.until_in_sync(&[1, 2]);
+    assert_eq!(cluster.values(), ["0 deleted", "1 a", "3 b", "4 c"]);
+}
+
+#[test]
+fn the_operator_chooses_between_an_incomplete_leader_and_a_diverged_replica() {
+    let mut cluster = with_incomplete_leader(&["later"]);
+    cluster.doctor_says(&["partition-damaged", "To keep this log, stop broker 1"]);
+    cluster.stop(1);
+    elect_uncleanly(&cluster, 2);
+    cluster.start(1);
+    cluster.until_in_sync(&[1, 2]);
+    assert_eq!(cluster.values(), ["0 deleted", "1 a", "3 b", "4 c", "5 later"]);
 }
 
 /// Both replicas are corrupt, each in another batch. `find` makes them notice it.

@@ -26,6 +26,8 @@ pub struct PeerLog {
     pub deleted_end: Offset,
     /// The offsets that its broker knows to be lost.
     pub lost: Range<Offset>,
+    /// The offsets of the segments that its compacted log has lost.
+    pub vanished: Vec<Range<Offset>>,
     /// Whether it is compacted, or was at some time.
     pub is_compacted: bool,
     /// See [`Integrity::may_give_range`](crate::Integrity::may_give_range).
@@ -43,6 +45,7 @@ pub(crate) mod tests {
             offsets: 10..50,
             deleted_end: 10,
             lost: 0..0,
+            vanished: Vec::new(),
             is_compacted,
             may_give_range: true,
             may_give_log: true,
@@ -62,6 +65,7 @@ pub(crate) mod tests {
                         offsets,
                         deleted_end,
                         lost: 0..0,
+                        vanished: Vec::new(),
                         is_compacted,
                         may_give_range,
                         may_give_log,

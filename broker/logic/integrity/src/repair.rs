@@ -26,6 +26,8 @@ pub struct Situation<'a> {
     pub integrity: &'a Integrity,
     /// Whether its log is compacted, or was at some time.
     pub is_compacted: bool,
+    /// The offsets of the segments that its compacted log has lost.
+    pub vanished: &'a [Range<Offset>],
     /// The end of its log, if that is offline or could not be opened.
     pub offline_end: Option<Offset>,
     /// The partition's leader.
@@ -41,6 +43,8 @@ pub enum Repair {
     Forget(Offset),
     /// No assigned replica has these lost oldest records. They are recorded as lost, and readers go on.
     GiveUp(Range<Offset>),
+    /// The same for the vanished segments of a compacted log.
+    GiveUpVanished,
     /// The corrupt segments take their lost batches from these brokers, and so do the lost oldest segments from `head_from` on.
     CopyRange {
         /// The first one that has a batch gives it.
@@ -70,6 +74,12 @@ pub enum Obstacle {
     /// The operator can accept the loss with `--prefer` and this broker.
     #[error("no complete replica has all its records. If none returns, verify the partition with --prefer {0}")]
     NoCompleteReplica(i32),
+    /// This log has diverged from that of an incomplete leader. Only the operator can choose between them.
+    #[error(
+        "its leader is incomplete, and has other records. To keep this log, stop broker {0} and elect another leader. \
+         To keep the leader's, verify the partition with --prefer {0}"
+    )]
+    DivergedFromIncomplete(i32),
     /// The partition has no leader, and this log may still be elected.
     #[error("the partition has no leader")]
     NoLeader,
@@ -97,6 +107,9 @@ impl Situation<'_> {
         let lost = &self.integrity.lost_head;
         if let Some(repair) = self.without_lost_head(lost).filter(|_| !lost.is_empty()) {
             return Ok(repair);
+        }
+        if self.has_no_copy_of_vanished() {
+            return Ok(Repair::GiveUpVanished);
         }
 
         let sources = self.sources_of_range();
@@ -141,8 +154,13 @@ impl Situation<'_> {
         let ends =
             self.logs().map(|(peer, log)| (log.offsets.end, peer.id)).chain(self.offline_end.map(|end| (end, self.id)));
         let longest = ends.max_by_key(|(end, id)| (*end, -id)).map_or(self.id, |(_, id)| id);
-        let to_prefer = self.leader.unwrap_or(longest);
-        source.map(|(peer, _)| peer.id).ok_or_else(|| self.awaited().unwrap_or(Obstacle::NoCompleteReplica(to_prefer)))
+        let Integrity { corrupt, lost_head, .. } = self.integrity;
+        let is_only_diverged = !self.integrity.may_replicate() && corrupt.is_empty() && lost_head.is_empty();
+        let obstacle = match self.logs().find(|(peer, _)| Some(peer.id) == self.leader) {
+            Some((leader, _)) if is_only_diverged => Obstacle::DivergedFromIncomplete(leader.id),
+            _ => self.awaited().unwrap_or(Obstacle::NoCompleteReplica(self.leader.unwrap_or(longest))),
+        };
+        source.map(|(peer, _)| peer.id).ok_or(obstacle)
     }
 
     /// Whether the operator may give up the records that this replica lacks.
@@ -175,6 +193,15 @@ impl Situation<'_> {
         let holders = self.logs().filter(|(_, log)| !log.offsets.is_empty() && log.offsets.end > lost.start);
         let end = holders.map(|(_, log)| log.offsets.start).fold(lost.end, Offset::min);
         (end > lost.start).then_some(Repair::GiveUp(lost.start..end))
+    }
+
+    /// Whether each vanished segment of this log has vanished on all other replicas, too.
+    fn has_no_copy_of_vanished(&self) -> bool {
+        let lacks = |log: &PeerLog, own: &Range<Offset>| {
+            log.vanished.iter().any(|it| it.start <= own.start && own.end <= it.end)
+        };
+        let lacks_all = |log: &PeerLog| self.vanished.iter().all(|own| lacks(log, own));
+        !self.vanished.is_empty() && self.peers.iter().all(|peer| peer.log.as_ref().is_some_and(lacks_all))
     }
 
     /// A broker that may have the lost oldest records.
@@ -223,7 +250,7 @@ mod tests {
                 let peers = &[second.clone(), third.clone()];
                 for (integrity, is_compacted) in states.iter().flat_map(|it| [(it, false), (it, true)]) {
                     for (leader, offline_end) in [(Some(1), None), (Some(2), None), (None, None), (None, Some(50))] {
-                        check(&Situation { id: 1, integrity, is_compacted, offline_end, leader, peers });
+                        check(&Situation { id: 1, integrity, is_compacted, vanished: &[], offline_end, leader, peers });
                     }
                 }
             }
@@ -261,6 +288,7 @@ mod tests {
                         .map_or(it.offline_end.is_some_and(|end| log_of(source).offsets.end >= end), |id| id == source);
                     assert!(log_of(source).may_give_log && has_all, "{it:?}");
                 }
+                Ok(Repair::GiveUpVanished) => panic!("nothing has vanished in {it:?}"),
                 Err(_) => {}
             }
         });
@@ -284,7 +312,15 @@ mod tests {
     #[test]
     fn a_single_replica_gives_its_oldest_segments_up_at_once() {
         let integrity = &Integrity { lost_head: 10..20, ..Integrity::default() };
-        let alone = Situation { id: 1, integrity, is_compacted: false, offline_end: None, leader: Some(1), peers: &[] };
+        let alone = Situation {
+            id: 1,
+            integrity,
+            is_compacted: false,
+            vanished: &[],
+            offline_end: None,
+            leader: Some(1),
+            peers: &[],
+        };
         assert_eq!(alone.next_repair(), Ok(Repair::GiveUp(10..20)));
     }
 
@@ -295,8 +331,33 @@ mod tests {
         other.log.iter_mut().for_each(|log| log.may_give_log = false);
         for (end, longest) in [(49, 2), (50, 1), (51, 1)] {
             let peers = std::slice::from_ref(&other);
-            let it = Situation { id: 1, integrity, is_compacted: true, offline_end: Some(end), leader: None, peers };
+            let it = Situation {
+                id: 1,
+                integrity,
+                is_compacted: true,
+                vanished: &[],
+                offline_end: Some(end),
+                leader: None,
+                peers,
+            };
             assert_eq!(it.next_repair(), Err(Obstacle::NoCompleteReplica(longest)));
+        }
+    }
+
+    #[test]
+    fn a_vanished_segment_is_given_up_only_if_all_replicas_lack_it() {
+        let integrity = &Integrity { corrupt: [(10, "missing".to_owned())].into(), ..Integrity::default() };
+        let lacking = |id, offsets: Option<Range<Offset>>| {
+            let mut peer = sound(id, true);
+            peer.log =
+                offsets.zip(peer.log).map(|(it, log)| PeerLog { vanished: vec![it], may_give_log: false, ..log });
+            peer
+        };
+        for (third, is_given_up) in [(Some(20..30), true), (Some(15..35), true), (Some(20..29), false), (None, false)] {
+            let (peers, vanished) = (&[lacking(2, Some(20..30)), lacking(3, third)], std::slice::from_ref(&(20..30)));
+            let it =
+                Situation { id: 1, integrity, is_compacted: true, vanished, offline_end: None, leader: Some(2), peers };
+            assert_eq!(it.next_repair() == Ok(Repair::GiveUpVanished), is_given_up, "{it:?}");
         }
     }
 

@@ -322,7 +322,7 @@ impl Log {
         self.first_dirty_offset = self.first_dirty_offset.map(|dirty| dirty.min(end));
         self.reader.publish(|view| view.keys_end = view.keys_end.min(end));
         self.log_start_offset = self.log_start_offset.min(end);
-        self.lost_from = self.lost_from.filter(|_| self.log_start_offset < end);
+        self.lost_from = self.lost_from.filter(|from| *from < self.log_start_offset);
         self.high_watermark = self.high_watermark.min(end);
         self.forget_truncated_holes()?;
 

@@ -47,6 +47,9 @@ pub enum MoveError {
     /// The copy cannot be written. The log is as before.
     #[error(transparent)]
     Target(DiskError),
+    /// The log is known to be corrupt. Its copy would not show that.
+    #[error("the log is corrupt; start the move again after its repair")]
+    Corrupt,
     /// An earlier failure took the log offline, or its topic was deleted.
     #[error("the log is offline")]
     Offline,

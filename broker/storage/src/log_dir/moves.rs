@@ -47,6 +47,11 @@ impl LogDir {
         }
     }
 
+    /// Whether an unfinished copy is that of a rebuild. Only these have a name in their note.
+    pub fn is_rebuild(&self, copy: &PartitionDir) -> bool {
+        self.disk.metadata(&copy.path.join(UNFINISHED_MOVE)).is_ok_and(|note| note.len > 0)
+    }
+
     /// Gives the copy of a move its partition's name.
     ///
     /// # Errors

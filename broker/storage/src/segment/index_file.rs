@@ -80,7 +80,13 @@ impl Segment {
         self.index_around(&self.offset_index, INDEX, offset_index::ENTRY_BYTES, &valid, &is_before)
     }
 
-    /// The same for `.timeindex`.
+    /// Whether `.index` names a batch beyond the end of `.log`.
+    pub(crate) fn is_shorter_than_index(&self) -> Result<bool, DiskError> {
+        let (_, bytes) = self.offset_index_around(&|_| true)?;
+        Ok(offset_index::first_from(&bytes, self.size()).is_some())
+    }
+
+    /// As [`Self::offset_index_around`], for `.timeindex`.
     pub(super) fn time_index_around(
         &self,
         is_before: &dyn Fn(TimeIndexEntry) -> bool,

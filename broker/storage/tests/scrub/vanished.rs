@@ -49,6 +49,17 @@ fn a_vanished_segment_is_noticed_by_every_startup_until_it_is_given_up() {
     }
 }
 
+/// A hole of 2^31 offsets may be the work of an old cleaner, so the scrub overruled the index that showed the loss.
+#[test]
+fn a_vanished_segment_is_noticed_after_a_wide_gap() {
+    let at = |offset: Offset| [&offset.to_be_bytes()[..], &keyed("key", Some("value"))[8..]].concat();
+    let mut replica = Replica::of(&[0, 1 << 32, (1 << 32) + 1, (1 << 32) + 2].map(at).concat(), 100, true, 0..0);
+    let base_offset = lose_second_segment(&mut replica, &["log"]);
+    assert_eq!(replica.log.reader().vanished(), std::slice::from_ref(&(base_offset..base_offset + 1)));
+    // An empty segment bridges the gap.
+    assert_eq!(findings(&replica), [[1]; 2]);
+}
+
 /// After a kill, the checkpoint is older than the segment. Recovery took the hole for the work of compaction.
 #[test]
 fn a_vanished_segment_above_the_recovery_point_is_noticed_or_ends_the_log() {

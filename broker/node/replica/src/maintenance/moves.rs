@@ -100,6 +100,9 @@ impl Copiers {
                 }
                 copied => copied?,
             }
+            if self.node.replicas.host().integrity.of(wanted.partition.place(), |it| !it.corrupt.is_empty()) {
+                return Err(MoveError::Corrupt);
+            }
             if self.node.replicas.finish_move(wanted, &mut future, last_piece_bytes, self.node.now()).await? {
                 return Ok(());
             }
@@ -139,6 +142,7 @@ impl Copiers {
             MoveError::Source(ReadError::Corrupt(damage)) => _ = wanted.partition.on_damage(&damage),
             MoveError::Source(ReadError::Undecodable(_) | ReadError::OffsetOutOfRange(_))
             | MoveError::Target(_)
+            | MoveError::Corrupt
             | MoveError::Stopped
             | MoveError::Offline => {}
         }

@@ -45,8 +45,9 @@ impl Replicas {
         // Kafka names the new log dir when the copy has caught up, and renames it afterwards. Our copies have a note until then.
         let is_unfinished = self.directories.is_unfinished(log_dir, &copy);
         let is_whole = !is_unfinished && self.assigned_log_dir(image, key) == Some(log_dir);
+        let is_move = !self.directories.is_rebuild(log_dir, &copy);
         match found.logs.get(&key) {
-            Some(home) if *home != log_dir && !found.moving.contains_key(&key) => {
+            Some(home) if is_move && *home != log_dir && !found.moving.contains_key(&key) => {
                 found.moving.insert(key, (log_dir, copy));
             }
             Some(_) if is_unfinished => {

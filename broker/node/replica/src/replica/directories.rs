@@ -394,6 +394,11 @@ impl Directories {
         self.with(log_dir, |dir| dir.is_unfinished(partition)).is_some_and(|found| found.unwrap_or(false))
     }
 
+    /// Whether an unfinished copy there is that of a rebuild, and not of a move.
+    pub(crate) fn is_rebuild(&self, log_dir: usize, copy: &PartitionDir) -> bool {
+        self.with(log_dir, |dir| dir.is_rebuild(copy)) == Some(true)
+    }
+
     /// Opens a log that lies there.
     pub fn open_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
         let checkpointed =

@@ -303,16 +303,16 @@ impl Replicas {
             log.give_up_vanished()?;
         }
 
-        let before_vanished = reader.before_vanished();
-        if known.has_work() || !before_vanished.is_empty() {
+        let missing = |base| (base, format!("the segment after the one at offset {base} is missing"));
+        let shortened = |base| (base, format!("the segment at offset {base} is shorter than its index"));
+        let mut found: Vec<_> = reader.before_vanished().into_iter().map(missing).collect();
+        found.extend(reader.shortened_segments().into_iter().filter(|_| can_be_repaired).map(shortened));
+        if known.has_work() || !found.is_empty() {
             self.host.change_findings(place, |findings| {
                 (findings.is_offline, findings.refused_in) = (false, None);
                 findings.suspects.extend(findings.integrity.corrupt.keys());
-                for base_offset in before_vanished {
-                    findings.add_corrupt(
-                        base_offset,
-                        format!("the segment after the one at offset {base_offset} is missing"),
-                    );
+                for (base_offset, reason) in found {
+                    findings.add_corrupt(base_offset, reason);
                 }
             });
         }

@@ -77,7 +77,7 @@ pub(super) enum Answer {
 }
 
 /// Where a replica stands.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Status {
     pub(super) log_start_offset: Offset,
@@ -86,6 +86,8 @@ pub(super) struct Status {
     /// The offsets that its broker knows to be lost. Release 0.7.0 names only their end.
     pub(super) given_up_start: Offset,
     pub(super) given_up_end: Offset,
+    /// The offsets of the segments that its compacted log has lost.
+    pub(super) vanished: Vec<Range<Offset>>,
     pub(super) log_end_offset: Offset,
     pub(super) high_watermark: Offset,
     pub(super) last_stable_offset: Offset,
@@ -108,6 +110,7 @@ impl Status {
             offsets: self.log_start_offset..self.log_end_offset,
             deleted_end: self.lost_from.unwrap_or(self.log_start_offset),
             lost: self.given_up_start..self.given_up_end,
+            vanished: self.vanished.clone(),
             is_compacted: self.is_compacted,
             may_give_range: self.is_source,
             may_give_log: self.may_give_log,

@@ -199,7 +199,7 @@ impl Scrubber {
 
     pub(super) async fn status_of(self: &Arc<Self>, party: &Party, place: Place) -> Result<Status, String> {
         match party {
-            Party::Old(_, status) => Ok(*status),
+            Party::Old(_, status) => Ok(status.clone()),
             Party::Replica(broker) => match self.ask(*broker, place, Ask::Status).await? {
                 Answer::Status(status) => Ok(status),
                 _ => Err(format!("broker {broker} sends no status")),

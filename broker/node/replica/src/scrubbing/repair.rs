@@ -13,6 +13,7 @@ mod range;
 mod rebuild;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,14 +93,15 @@ struct Facts {
     integrity: Integrity,
     peers: Vec<Peer>,
     is_compacted: bool,
+    vanished: Vec<Range<Offset>>,
     offline_end: Option<Offset>,
 }
 
 impl Facts {
     fn situation(&self, id: i32) -> Situation<'_> {
-        let Self { registration, integrity, peers, is_compacted, offline_end } = self;
+        let Self { registration, integrity, peers, is_compacted, vanished, offline_end } = self;
         let leader = registration.has_leader().then_some(registration.leader);
-        Situation { id, integrity, is_compacted: *is_compacted, offline_end: *offline_end, leader, peers }
+        Situation { id, integrity, is_compacted: *is_compacted, vanished, offline_end: *offline_end, leader, peers }
     }
 }
 
@@ -222,6 +224,7 @@ impl Scrubber {
             match repair {
                 Repair::Forget(end) => Self::forget_below(target, end).await?,
                 Repair::GiveUp(lost) => self.give_up_head(target, lost, "no assigned replica has them").await?,
+                Repair::GiveUpVanished => repairs.extend(self.give_up_vanished(target, &facts.vanished).await?),
                 // The decision may be outdated after the wait.
                 _ if lane.is_none() => {
                     lane = Some(self.lane(target, !facts.integrity.lost_head.is_empty()).await);
@@ -297,7 +300,8 @@ impl Scrubber {
                 None => Some(self.end_of_refused(target).await?),
             };
 
-            let facts = Facts { registration, integrity: findings.integrity, peers, is_compacted, offline_end };
+            let (integrity, vanished) = (findings.integrity, target.reader.vanished());
+            let facts = Facts { registration, integrity, peers, is_compacted, vanished, offline_end };
             let is_replaced = self.node.image().features.records_integrity() && Instant::now() < deadline;
             match decide(facts.situation(self.node.id)) {
                 Err(milena_integrity::Obstacle::StillLeads) if is_replaced => sleep(LOOK_AGAIN).await,
@@ -391,7 +395,7 @@ impl Scrubber {
     fn report(
         &self,
         target: &Target,
-        offsets: std::ops::Range<Offset>,
+        offsets: Range<Offset>,
         sentence: &str,
         reason: &str,
         blames_disk: bool,

@@ -140,6 +140,7 @@ impl Scrubber {
             lost_from: Some(deleted_end).filter(|end| *end < log_start_offset),
             given_up_start: lost.start,
             given_up_end: lost.end,
+            vanished: reader.vanished(),
             log_end_offset: reader.log_end_offset(),
             high_watermark,
             last_stable_offset: reader.last_stable_offset(high_watermark),
@@ -190,7 +191,9 @@ impl Scrubber {
         let piece = self.reading.run(Urgency::Now, move |pace| reader.piece(&wanted, 0, bytes.min(PIECE_BYTES), pace));
         let piece = piece.await.map_err(|error| error.to_string())?;
 
-        self.held(place, id)?;
+        if start < self.held(place, id)?.first_base_offset() {
+            return Err(format!("retention has deleted offset {start} meanwhile"));
+        }
         if piece.end_offset <= start {
             self.host().change_findings(place, |findings| findings.suspects.insert(start));
             return Err(format!("it cannot read offset {start}"));

@@ -29,14 +29,29 @@ impl Partition {
     }
 
     /// Acts on an election. The log of the leader is the truth, and a compacted log that was passed over has diverged.
+    ///
+    /// An incomplete leader cannot be the source of a rebuild, and may need this replica's records. So the replica fetches from it,
+    /// and diverges only if it would have to truncate committed records.
     pub(super) fn note_election(&self, log: &Log, registration: &PartitionRegistration) {
-        let election = registration.partial_election_epoch;
-        let is_new = self.repair_state.known_election.swap(election, Ordering::Relaxed) != election;
+        let (state, election, epoch) =
+            (&self.repair_state, registration.partial_election_epoch, registration.leader_epoch);
+        let leads = registration.leader == self.host.id;
+        let follows_incomplete = !leads && registration.integrity.incomplete.contains(&registration.leader);
+        let is_new =
+            state.known_election.swap(if follows_incomplete { -1 } else { election }, Ordering::Relaxed) != election;
+        // Once in each leader epoch, because the truncation would be refused again.
+        let tries_to_fetch = follows_incomplete && state.incomplete_in.swap(epoch, Ordering::Relaxed) != epoch;
         // A log with later records was rebuilt before this startup.
         let is_from_before = log.log_end_offset() > 0 && log.position().last_epoch < election;
-        if registration.leader == self.host.id && !self.may_replicate() {
+
+        if (leads || tries_to_fetch) && !self.may_replicate() {
             self.host.change_findings(self.place(), |it| it.integrity.difference = None);
-        } else if is_new && registration.integrity.passed_over.contains(&self.host.id) && is_from_before {
+            self.host.following.ask(self);
+        } else if is_new
+            && !follows_incomplete
+            && is_from_before
+            && registration.integrity.passed_over.contains(&self.host.id)
+        {
             self.diverge_if_compacted(log);
         }
     }

@@ -10,6 +10,8 @@ pub(crate) struct RepairState {
     added_in: AtomicI32,
     /// The last partial election that the partition has acted on.
     pub(super) known_election: AtomicI32,
+    /// The last leader epoch in which the leader was incomplete.
+    pub(super) incomplete_in: AtomicI32,
     /// Whether the integrity table has lost oldest segments for it.
     pub(super) has_lost_head: AtomicBool,
     /// A rebuild is copying the last records, so the replica must not acknowledge more.
@@ -23,6 +25,7 @@ impl RepairState {
         Self {
             added_in: AtomicI32::new(-1),
             known_election: AtomicI32::new(-1),
+            incomplete_in: AtomicI32::new(-1),
             has_lost_head: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             start_of_copy: AtomicI64::new(Offset::MAX),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_metadata::integrity::{IntegrityReport, cover};
 use milena_protocol::Offset;
-use milena_storage::Rebuild;
+use milena_storage::{Log, Rebuild};
 
 use super::rebuild::unfit;
 use super::{Failure, Target};
@@ -59,6 +59,22 @@ impl Scrubber {
         Self::forget_below(target, lost.end).await?;
         Self::log_loss(target, &[lost], reason);
         Ok(())
+    }
+
+    /// A compacted log goes on without the segments that have vanished on all replicas.
+    pub(super) async fn give_up_vanished(
+        self: &Arc<Self>,
+        target: &Target,
+        lost: &[Range<Offset>],
+    ) -> Result<Vec<String>, Failure> {
+        let partition = target.partition.as_ref().ok_or_else(|| Failure::cheap("its log is not open"))?;
+        self.record_loss(target, &lost.iter().fold(0..0, |all, offsets| cover(&all, offsets))).await?;
+        partition.with_log(Log::give_up_vanished).await.map_err(Failure::costly)?;
+        Self::log_loss(target, lost, "no assigned replica has them");
+
+        // The log may be corrupt elsewhere, too.
+        self.host().change_findings(target.place, |it| it.suspects.extend(it.integrity.corrupt.keys()));
+        self.examine_suspects(target).await
     }
 
     /// The records below `end` count as deleted from now on.

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{Failure, Target};
 use crate::scrubbing::api::{Answer, Ask, Status};
 use crate::scrubbing::compare::Party;
-use crate::scrubbing::scrubber::Scrubber;
+use crate::scrubbing::scrubber::{Scrubber, TARGET};
 use crate::scrubbing::serve::PIECE_BYTES;
 
 /// How often the copy catches up with new records before the replica pauses for the last of them.
@@ -52,6 +52,7 @@ impl Scrubber {
         let blames_disk =
             self.host().integrity.of(target.place, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
 
+        tracing::info!(target: TARGET, "Rebuilding {} from the log of broker {source}, because {reason}", target.name);
         let note = format!("a copy of the log of broker {source} has replaced it, because {reason}");
         let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
         let sentence = format!(
