@@ -5,13 +5,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metrics::verification::{Request, Verdict, Verification};
 use milena_protocol::Offset;
 use uuid::Uuid;
 
-use super::api::{Answer, Ask, Job, Record, Urgency};
+use super::api::{Answer, Ask, Job, Record, Status, Urgency};
 use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects;
 use super::scrubber::{Scrubber, TARGET};
@@ -179,9 +180,8 @@ impl Scrubber {
             change(record);
             record.clone()
         };
-        for broker in brokers.iter().filter(|broker| **broker != self.node.id) {
-            _ = self.ask_other(*broker, partition.place(), Ask::Note(record.clone())).await;
-        }
+        let others = brokers.iter().filter(|broker| **broker != self.node.id);
+        join_all(others.map(|broker| self.ask_other(*broker, partition.place(), Ask::Note(record.clone())))).await;
     }
 }
 
@@ -294,7 +294,7 @@ impl<'a> Pass<'a> {
         let Verification { verdict, .. } = self.verification;
         let is_measure = self.scrubber.host().integrity.of(self.partition.place(), |it| it.difference.is_none());
         if verdict == Verdict::Equal {
-            self.mark(&self.brokers, false).await;
+            join_all(self.brokers.chunks(1).map(|broker| self.mark(broker, false))).await;
         } else if is_measure && !self.is_first_preferred {
             // The leader is the last, so that it does not give way to one of the others.
             let differing = self.brokers.iter().rev().copied().filter(|broker| self.differing.contains(broker));
@@ -363,11 +363,18 @@ impl<'a> Pass<'a> {
         has_changed
     }
 
+    /// Asks all replicas at once, and leaves out those that do not respond. The comparison reports these.
+    async fn statuses(&self) -> Vec<(i32, Status)> {
+        let status = async |broker: i32| {
+            Some((broker, self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await.ok()?))
+        };
+        join_all(self.brokers.iter().map(|broker| status(*broker))).await.into_iter().flatten().collect()
+    }
+
     /// The comparison begins at the highest log start, so it would miss the loss of the oldest segments.
     async fn heal_heads(&mut self) {
-        for broker in self.brokers.clone() {
-            let status = self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await;
-            if status.is_ok_and(|status| status.lost_from.is_some()) {
+        for (broker, status) in self.statuses().await {
+            if status.lost_from.is_some() {
                 let mut findings = Vec::new();
                 self.heal(vec![(broker, Job::Heal)], &mut findings).await;
                 let way_out = format!(". To give them up, verify the partition with --prefer {broker}");
@@ -401,11 +408,7 @@ impl<'a> Pass<'a> {
         }
         let expired = self.scrubber.node.now().saturating_sub(config.retention_ms).saturating_add(CLOCK_SLACK_MS);
         let unexpired = if config.retention_ms < 0 { 0 } else { expired.max(0) };
-        for broker in self.brokers.clone().into_iter().filter(|broker| *broker != leader) {
-            // The comparison has reported a replica that does not answer.
-            let Ok(status) = self.scrubber.status_of(&Party::Replica(broker), self.partition.place()).await else {
-                continue;
-            };
+        for (broker, status) in self.statuses().await.into_iter().filter(|(broker, _)| *broker != leader) {
             let (start, reader) = (status.log_start_offset, self.partition.reader());
             let kept = || crate::env::blocking(|| reader.offset_for_timestamp(unexpired, start)).ok().flatten();
             if status.lost_from.is_none() && start > reader.log_start_offset() && kept().is_some() {
