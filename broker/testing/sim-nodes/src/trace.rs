@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Write};
+use std::path::PathBuf;
 
 use parking_lot::Mutex;
 use tracing::Level;
@@ -16,7 +17,10 @@ use crate::{host, process};
 static DIGEST: Mutex<Option<DefaultHasher>> = Mutex::new(None);
 /// The nodes that have logged a damaged segment.
 static DAMAGED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
-static WITH_STRAYS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+/// The places that nodes have named for logs under other names: a log dir with `-stray` directories, or one `-delete` directory.
+static RENAMED: Mutex<BTreeSet<(i32, PathBuf)>> = Mutex::new(BTreeSet::new());
+/// The nodes and partitions whose rebuilds have begun.
+static REBUILDS: Mutex<BTreeSet<(i32, String)>> = Mutex::new(BTreeSet::new());
 /// The lines in which a scrub, a repair or the check of an old log has found something wrong.
 static RAISED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 const ALARMS: [&str; 6] = [
@@ -37,9 +41,14 @@ pub(crate) fn take_damage(id: i32) -> bool {
     DAMAGED.lock().remove(&id)
 }
 
-/// Whether a node has printed the command that brings its `-stray` directories back since the last call.
-pub(crate) fn take_strays(id: i32) -> bool {
-    WITH_STRAYS.lock().remove(&id)
+/// The places of renamed logs that a node has named since the last call.
+pub(crate) fn take_renamed(id: i32) -> Vec<PathBuf> {
+    RENAMED.lock().extract_if(.., |(node, _)| *node == id).map(|(_, path)| path).collect()
+}
+
+/// Whether a node has begun to rebuild this partition since the last call.
+pub(crate) fn take_rebuild(id: i32, partition: String) -> bool {
+    REBUILDS.lock().remove(&(id, partition))
 }
 
 /// Begins. The log is shown if somebody wants to read it.
@@ -66,12 +75,17 @@ impl Write for Trace {
         if let Some(digest) = DIGEST.lock().as_mut() {
             digest.write(bytes);
         }
-        for (words, nodes) in [("is corrupt at byte", &DAMAGED), ("were renamed to -stray", &WITH_STRAYS)] {
-            if str::from_utf8(bytes).is_ok_and(|line| line.contains(words)) {
-                nodes.lock().insert(host::current());
-            }
+        let line = str::from_utf8(bytes).unwrap_or_default();
+        let word_after = |words| line.split_once(words)?.1.split_whitespace().next();
+        if line.contains("is corrupt at byte") {
+            DAMAGED.lock().insert(host::current());
         }
-        if let Some(line) = str::from_utf8(bytes).ok().filter(|line| ALARMS.iter().any(|words| line.contains(words))) {
+        let strays = word_after("Partitions in ").filter(|_| line.contains("were renamed to -stray"));
+        RENAMED
+            .lock()
+            .extend(strays.or(word_after("What it held before is in ")).map(|it| (host::current(), it.into())));
+        REBUILDS.lock().extend(word_after("Rebuilding ").map(|it| (host::current(), it.to_owned())));
+        if ALARMS.iter().any(|words| line.contains(words)) {
             RAISED.lock().push(line.to_owned());
         }
         if self.is_shown {

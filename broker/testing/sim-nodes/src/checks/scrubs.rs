@@ -42,16 +42,16 @@ pub(crate) async fn until_verified(cluster: &Cluster) {
         partitions.map(|it| ((it.topic, it.partition), it.verified_ms)).collect()
     };
     let before = verified();
-    let is_done = || {
+    let unverified = || {
         let (now, image) = (verified(), cluster.image().expect("the cluster is whole"));
-        let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
-        partitions.all(|(topic, (index, partition))| {
-            let name = (topic.name.to_string(), *index);
-            partition.replicas.len() == 1
-                || now.get(&name).is_some_and(|time| time.is_some() && before.get(&name) != Some(time))
-        })
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let mut names = partitions
+            .filter(|(_, (_, it))| it.replicas.len() > 1)
+            .map(|(topic, (index, _))| (topic.name.to_string(), *index));
+        names.find(|name| now.get(name).is_none_or(|time| time.is_none() || before.get(name) == Some(time)))
     };
-    while !is_done() {
+    while let Some((topic, index)) = unverified() {
+        tracing::info!("{topic}-{index} is not verified yet");
         sleep(PAUSE).await;
     }
 }

@@ -31,25 +31,27 @@ impl Operator {
         }
     }
 
-    /// Runs the command that a node prints for its `-stray` directories, if a partition of that node has no leader. An older copy
-    /// of a disk may have a partition only under that name.
+    /// Gives renamed logs their names back where a node says so, if a partition of that node has no leader. An older copy of a disk
+    /// may have a partition only under such a name.
     pub(super) async fn bring_strays_back(&self) {
         let Some(image) = self.cluster.image() else { return };
         for id in self.all() {
             let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
-            if !partitions.any(|it| it.replicas.contains(&id) && !it.has_leader()) || !trace::take_strays(id) {
+            let is_needed = partitions.any(|it| it.replicas.contains(&id) && !it.has_leader());
+            let places = if is_needed { trace::take_renamed(id) } else { Vec::new() };
+            if places.is_empty() {
                 continue;
             }
 
             let (_down, disk) = (self.take_down(&[id]).await, self.cluster.machine(id).disk());
-            for log_dir in files::log_dirs(&self.cluster.world).iter().map(Path::new) {
-                for entry in disk.read_dir(log_dir).unwrap_or_default() {
-                    let stray = log_dir.join(&entry.name);
-                    if entry.name.ends_with("-stray") && disk.metadata(&stray.with_extension("")).is_err() {
-                        tracing::info!("OPERATOR brings {} back", stray.display());
-                        Volume::copy(&disk, &stray).mount(&disk, &stray.with_extension(""));
-                        volume::remove(&disk, &stray);
-                    }
+            for place in places {
+                let entries = disk.read_dir(&place).unwrap_or_default();
+                let strays = entries.iter().filter(|it| it.name.ends_with("-stray")).map(|it| place.join(&it.name));
+                let left_over = (place.extension().is_some() && !entries.is_empty()).then(|| place.clone());
+                for dir in strays.chain(left_over).filter(|dir| disk.metadata(&dir.with_extension("")).is_err()) {
+                    tracing::info!("OPERATOR brings {} back", dir.display());
+                    Volume::copy(&disk, &dir).mount(&disk, &dir.with_extension(""));
+                    volume::remove(&disk, &dir);
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! The fetches of a follower on one connection, and the rows that it has read there.
 //!
-//! The next fetch shows where a follower's log ends. Within a leader epoch only a row changes that. So if the end has moved, the
+//! The next fetch shows where a follower's log ends. Within a leader epoch only a row or a rebuild changes that. So if the end has moved, the
 //! follower must have read a row for the end before.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use milena_protocol::wire::{Encoding, Reader, WireError};
 use uuid::Uuid;
 
 use super::image_up_to;
-use crate::host;
+use crate::{host, trace};
 
 /// The tag of a row's leader and leader epoch.
 const CURRENT_LEADER: u32 = 1;
@@ -46,7 +46,7 @@ impl Follower {
                     Position { leader_epoch: partition.current_leader_epoch, fetch_offset: partition.fetch_offset };
                 match self.asked.insert(place, now) {
                     Some(before) if before.leader_epoch == now.leader_epoch => assert!(
-                        before == now || self.answered.contains(&(place, before)),
+                        before == now || self.answered.contains(&(place, before)) || is_rebuilt(place),
                         "broker {broker} moves {place:?} from {before:?} to {now:?} with a row that was read for another position"
                     ),
                     _ => check_epoch(place, now.leader_epoch, request.replica.epoch),
@@ -75,6 +75,12 @@ impl Follower {
         })?;
         Ok(())
     }
+}
+
+/// A rebuild moves the end of a log once, without a row.
+fn is_rebuilt((topic_id, index): Place) -> bool {
+    let name = image_up_to(i64::MAX).and_then(|image| Some(format!("{}-{index}", image.topics.by_id(topic_id)?.name)));
+    name.is_some_and(|name| trace::take_rebuild(host::current(), name))
 }
 
 /// A broker follows in no leader epoch that was over at its registration.
