@@ -21,8 +21,8 @@ use milena_http::{Address, Bound, Limits, Server};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 use milena_metrics::activity::SchemaRegistry;
 use milena_registry::Level;
-use milena_replica::process_memory::memory_of_this_process;
 use milena_server::node::Node;
+use milena_system::memory_of_this_process;
 use milena_tls::Tls;
 use tokio::runtime::Handle;
 

@@ -5,12 +5,9 @@
 use std::{
     fs,
     io::{self, Read as _},
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::{
-            fs::FileTypeExt as _,
-            net::{SocketAddr, UnixDatagram, UnixStream},
-        },
+    os::unix::{
+        fs::FileTypeExt as _,
+        net::{UnixDatagram, UnixStream},
     },
     process::ExitCode,
     time::Duration,
@@ -75,8 +72,7 @@ pub(super) async fn answer(listener: UnixListener, node: &Node) {
 /// Ends the start of a unit with `Type=notify` (`sd_notify(3)`).
 pub(super) fn notify_systemd(variables: &[(String, String)]) {
     let Some(path) = environment::value(variables, "NOTIFY_SOCKET") else { return };
-    let address =
-        path.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(path), SocketAddr::from_abstract_name);
+    let address = milena_system::socket_address(path);
     if let Err(error) = address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &address)) {
         tracing::warn!(target: "milena", "cannot tell systemd that the broker has started: {error}");
     }

@@ -6,7 +6,7 @@ use futures_util::future::OptionFuture;
 use milena_config::internal_topics::FittedKeys;
 use milena_config::{Advertised, Loaded, ServerConfig, Sources, load};
 use milena_metadata::scram::ScramMechanism;
-use milena_replica::process_memory::memory_of_this_process;
+use milena_system::memory_of_this_process;
 use milena_server::{
     Broker, descriptors,
     logging::{self, Levels, lifecycle},
@@ -50,8 +50,7 @@ pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
     }
     descriptors::raise_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    #[cfg(target_env = "gnu")]
-    milena_replica::process_memory::limit_arenas(cores);
+    milena_system::limit_arenas(cores);
     // One thread is always kept from writing: it serves while a disk hangs.
     let threads = cores + 1;
     provide_decompression_buffers(threads, memory_of_this_process());

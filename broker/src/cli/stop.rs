@@ -6,13 +6,14 @@
 use std::{
     ffi::OsString,
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::ExitCode,
     time::{Duration, Instant},
 };
 
 use clap::{Args, Parser as _};
 use milena_config::given;
+use milena_system::{Process, describe, processes};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Cli, daemon, fail, normalized, property, say};
@@ -32,10 +33,10 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    fn choose(&self, pid: Pid) -> bool {
+    fn choose(&self, process: &Process) -> bool {
         match (&self.node_id, &self.process_role) {
-            (Some(id), _) => configured(pid, &["node.id", "broker.id"], "1").as_ref() == Some(id),
-            (None, Some(roles)) => configured(pid, &["process.roles"], "broker,controller").as_ref() == Some(roles),
+            (Some(id), _) => configured(process, &["node.id", "broker.id"], "1").as_ref() == Some(id),
+            (None, Some(roles)) => configured(process, &["process.roles"], "broker,controller").as_ref() == Some(roles),
             (None, None) => true,
         }
     }
@@ -47,13 +48,17 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
     };
     let log_dir = daemon::log_dir(environment);
     let only = log_dir.map(|dir| fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf()));
-    let is_broker = |pid: Pid| {
-        let link = |name: &str| fs::read_link(of_process(pid, name)).ok();
-        matches!((link("exe"), link("fd/1")), (Some(exe), Some(stdout))
-            if is_background_broker(&program, &exe, &stdout, only.as_deref())
-                || only.is_none() && file_name(&exe).as_ref() == Some(&program) && is_called_server_start(pid))
+    let broker = |pid: Pid| {
+        describe(pid).filter(|it| {
+            is_background_broker(&program, &it.program, &it.stdout, only.as_deref())
+                || only.is_none() && file_name(&it.program).as_ref() == Some(&program) && is_called_server_start(it)
+        })
     };
-    let brokers: Vec<Pid> = processes().filter(|pid| is_broker(*pid) && arguments.choose(*pid)).collect();
+    let mut brokers = match processes() {
+        Ok(processes) => processes,
+        Err(error) => return fail(&format!("cannot look for brokers: {error}. Stop a broker with kill")),
+    };
+    brokers.retain(|pid| broker(*pid).is_some_and(|it| arguments.choose(&it)));
     if brokers.is_empty() {
         let printing = log_dir.map(|dir| format!(" and prints to {}", dir.display())).unwrap_or_default();
         return fail(&format!(
@@ -67,7 +72,7 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
     }
     let deadline = Instant::now() + PATIENCE;
     for pid in brokers {
-        while is_broker(pid) {
+        while broker(pid).is_some() {
             if Instant::now() > deadline {
                 return fail(&format!("process id {} was told to stop and is still running", pid.as_raw_nonzero()));
             }
@@ -78,33 +83,17 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
     ExitCode::SUCCESS
 }
 
-fn processes() -> impl Iterator<Item = Pid> {
-    let own = rustix::process::getpid();
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)).filter(move |pid| *pid != own)
-}
-
-fn of_process(pid: Pid, file: &str) -> PathBuf {
-    format!("/proc/{}/{file}", pid.as_raw_nonzero()).into()
-}
-
-/// The words of `cmdline` or `environ`.
-fn words(pid: Pid, file: &str) -> Vec<String> {
-    let bytes = fs::read(of_process(pid, file)).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect()
-}
-
-fn is_called_server_start(pid: Pid) -> bool {
-    let name = words(pid, "cmdline").first().and_then(|program| file_name(Path::new(program)));
+fn is_called_server_start(process: &Process) -> bool {
+    let name = process.arguments.first().and_then(|program| file_name(Path::new(program)));
     name.is_some_and(|name| name.starts_with("kafka-server-start"))
 }
 
 /// The value of the first of these keys that the file, the variables or the arguments of a broker set.
-fn configured(pid: Pid, keys: &[&str], default: &str) -> Option<String> {
-    let line = normalized(words(pid, "cmdline").into_iter().map(OsString::from));
+fn configured(process: &Process, keys: &[&str], default: &str) -> Option<String> {
+    let line = normalized(process.arguments.iter().map(OsString::from));
     let mut config = Cli::try_parse_from(line).ok()?.server.config;
-    config.file = config.file.map(|file| of_process(pid, "cwd").join(file));
-    let (sources, _) = config.sources(words(pid, "environ").iter().flat_map(|word| property(word)).collect());
+    config.file = config.file.map(|file| process.directory.join(file));
+    let (sources, _) = config.sources(process.environment.iter().flat_map(|word| property(word)).collect());
     let set = given(&sources).ok()?;
     Some(keys.iter().find_map(|key| set.get(*key)).map_or(default, |value| value.trim()).to_owned())
 }

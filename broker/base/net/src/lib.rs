@@ -18,10 +18,13 @@ pub mod listener;
 pub mod memory;
 mod names;
 pub mod peer;
+#[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "platform/linux.rs")]
+#[cfg_attr(any(not(target_os = "linux"), feature = "portable"), path = "platform/portable.rs")]
+mod platform;
+mod reservation;
 pub mod rest;
 pub mod route;
 pub mod send;
-mod send_buffer;
 mod setup;
 pub mod socket;
 mod ticket;
@@ -35,6 +38,7 @@ pub use frames::{Frame, FrameError, FrameReader};
 pub use listener::{Accepted, Incoming, Listener, ListenerError};
 pub use memory::{Ended, Memory, Seat};
 pub use peer::PeerStream;
+pub use reservation::Reservation;
 pub use send::Sender;
 pub use setup::ConnectionSetup;
 pub use tls::TlsFailure;

@@ -12,13 +12,12 @@ use std::os::fd::{AsFd, BorrowedFd};
 
 use bytes::{Buf, Bytes, BytesMut};
 use milena_protocol::file_range::{Chunk, FileRange};
-use rustix::net::SendFlags;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::tcp::OwnedWriteHalf;
 
-use crate::Activity;
 use crate::socket::Writing;
 use crate::tls::{SEND_STEP_BYTES, Session};
+use crate::{Activity, platform};
 
 /// Below this a copy through memory is cheaper than `sendfile`.
 const COPY_BELOW_BYTES: usize = 8 * 1024;
@@ -55,8 +54,7 @@ impl Sender {
     /// Lets the system size the send buffer, where it can do that for a socket whose size was set.
     pub fn unlock_buffer(&self) {
         if let Writing::Machine(socket) = &self.socket {
-            // An older kernel keeps the size.
-            let _ = crate::send_buffer::unlock(socket.as_ref().as_fd());
+            platform::unlock_send_buffer(socket.as_ref().as_fd());
         }
     }
 
@@ -113,7 +111,7 @@ impl Sender {
                 return Ok(());
             }
         };
-        let flags = if more { SendFlags::MORE | SendFlags::NOSIGNAL } else { SendFlags::NOSIGNAL };
+        let flags = platform::send_flags(more);
         let mut first = 0;
         while first < gathered.len() {
             let written = when_writable(socket, &self.activity, |socket| {
@@ -147,12 +145,8 @@ impl Sender {
         let end = range.position + range.len as u64;
         while position < end {
             let left = (end - position) as usize;
-            // sendfile moves its offset argument itself; the copy keeps a failed attempt without effect.
-            let sent = when_writable(socket, &self.activity, |socket| {
-                let mut at = position;
-                rustix::fs::sendfile(socket, file, Some(&mut at), left)
-            })
-            .await;
+            let sent =
+                when_writable(socket, &self.activity, |socket| platform::send_file(socket, file, position, left)).await;
             let sent = match sent {
                 // EINVAL, ENOSYS or EOPNOTSUPP: the file system or a sandbox lacks the call.
                 Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => break,

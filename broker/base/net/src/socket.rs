@@ -5,6 +5,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::task::{Context, Poll, Waker};
@@ -124,7 +125,7 @@ impl Socket {
             // As above.
             let _ = sockopt::set_tcp_keepidle(socket, SILENCE_MAX / 2);
             let _ = sockopt::set_tcp_keepintvl(socket, ASK_AGAIN);
-            let _ = sockopt::set_tcp_user_timeout(socket, SILENCE_MAX.as_millis() as u32);
+            crate::platform::limit_silence(socket.as_fd(), SILENCE_MAX);
         }
     }
 

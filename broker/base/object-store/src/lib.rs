@@ -31,8 +31,6 @@ pub use s3::S3Config;
 
 /// Maximum requests under way, including those that hang.
 const THREADS_MAX: usize = 64;
-/// What is added to the nice value of a thread that uploads, so that clients go first.
-const UPLOAD_NICENESS: i32 = 10;
 /// The most names that S3 removes with one request.
 const DELETES_MAX: usize = 1_000;
 
@@ -174,8 +172,7 @@ impl OnThreads {
 impl Store for OnThreads {
     fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
         self.run(move |backend| {
-            // It also works with the usual priority.
-            _ = rustix::process::nice(UPLOAD_NICENESS);
+            milena_system::lower_priority_of_thread();
             backend.put(&name, bytes)
         })
     }

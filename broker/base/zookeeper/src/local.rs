@@ -49,8 +49,8 @@ impl LocalRosters {
     fn below(temp_dir: &Path) -> Self {
         Self {
             home: temp_dir.join(format!("milena-{}", rustix::process::geteuid().as_raw())),
-            prefix: format!("{}-", fs::metadata("/proc/self/ns/net").map_or(0, |namespace| namespace.ino())),
-            boot_id: fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default(),
+            prefix: format!("{}-", milena_system::network_namespace()),
+            boot_id: milena_system::boot_id(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! The signals that make a producer or consumer finish its work and exit.
 
-use std::{fs, io, time::Duration};
+use std::{io, time::Duration};
 
 use futures_util::future::OptionFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -32,23 +32,5 @@ pub(crate) async fn impatience() -> Result<End, End> {
 
 /// Catches a signal, unless the process was started to ignore it, as `nohup` does with SIGHUP.
 pub fn unless_ignored(kind: SignalKind) -> io::Result<Option<Signal>> {
-    let ignored = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
-    if ignored >> (kind.as_raw_value() - 1) & 1 == 1 { Ok(None) } else { signal(kind).map(Some) }
-}
-
-/// The set of ignored signals in `/proc/<pid>/status`: bit 0 is signal 1.
-fn ignored(status: &str) -> u64 {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_kernel_lists_ignored_signals_as_bits() {
-        let status = "Name:\tmilena\nSigBlk:\t00000000000000ff\nSigIgn:\t0000000000001003\nSigCgt:\t0\n";
-        assert_eq!([ignored(status), ignored("")], [0x1003, 0]);
-    }
+    if milena_system::signals::is_ignored(kind.as_raw_value()) { Ok(None) } else { signal(kind).map(Some) }
 }

@@ -55,17 +55,6 @@ pub async fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send +
     if has_one_thread() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
 }
 
-/// What is added to the nice value of a background thread. Where all processors are busy, such a thread still gets a tenth
-/// of what a thread that serves clients gets: enough for a cleaner to keep up with Kafka's.
-const BACKGROUND_NICENESS: i32 = 10;
-
-/// Lets threads that serve clients go first: the calling thread does background work from now on.
-pub(crate) fn enter_background() {
-    if let Err(error) = rustix::process::nice(BACKGROUND_NICENESS) {
-        tracing::debug!("a background thread keeps its priority: {error}");
-    }
-}
-
 /// Does work that takes long on a thread of its own, which lets those that serve clients go first. `None` if the system has no
 /// thread for it, or if it panics.
 pub(crate) async fn in_background<T: Send + 'static>(
@@ -77,7 +66,7 @@ pub(crate) async fn in_background<T: Send + 'static>(
     }
     let (done, result) = tokio::sync::oneshot::channel();
     let run = move || {
-        enter_background();
+        milena_system::lower_priority_of_thread();
         // Whoever waited may have gone.
         _ = done.send(work());
     };

@@ -12,7 +12,6 @@ pub mod maintenance;
 pub mod metrics;
 pub mod mirroring;
 pub mod node;
-pub mod process_memory;
 pub mod replica;
 pub mod replication;
 pub mod scrubbing;

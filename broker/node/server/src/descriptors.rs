@@ -6,6 +6,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const ENOUGH: u64 = 1 << 20;
 /// The most that is kept for neither: the metadata log, listeners, files that are being read or written.
 const RESERVE_MAX: u64 = 1_024;
+/// macOS has no hard limit, but may refuse a soft limit above this.
+const MACOS_OPEN_MAX: u64 = 10_240;
 
 /// How many descriptors there are for what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,9 +21,10 @@ pub(crate) struct Shares {
 /// Raises the soft limit to the hard one, which costs nothing and is what an operator would do.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum: limit.maximum });
+    if limit.current != limit.maximum && raise(limit.maximum).is_err() && limit.current < Some(MACOS_OPEN_MAX) {
         // The soft limit works, too.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
+        let _ = raise(Some(MACOS_OPEN_MAX));
     }
 }
 

@@ -4,20 +4,15 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
-use rustix::fs::{CWD, FallocateFlags, FsWord, Mode, OFlags, ResolveFlags};
 
-use super::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, Space, may_wait, os_lock, read_resident};
-
-const EXT4: FsWord = 0xEF53;
-const MIB: u64 = 1024 * 1024;
+use super::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, Space, may_wait, os_lock, platform, read_resident};
 
 /// The file system of this machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,17 +21,16 @@ pub struct OsDisk;
 impl Disk for OsDisk {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         if !may_wait() {
-            return Ok(Arc::new(OsFile(open_cached(path, how).ok_or(io::ErrorKind::WouldBlock)?, how)));
+            return Ok(Arc::new(OsFile(platform::open_cached(path, how).ok_or(io::ErrorKind::WouldBlock)?, how)));
         }
-        let mut options = OpenOptions::new();
-        options.read(true);
-        match how {
-            Open::Read => {}
-            Open::Direct => _ = options.custom_flags(libc::O_DIRECT),
-            Open::Write => _ = options.write(true),
-            Open::Create => _ = options.write(true).create(true),
-        }
-        Ok(Arc::new(OsFile(options.open(path)?, how)))
+        let file = match how {
+            Open::Read => File::open(path),
+            Open::Direct => platform::open_direct(path),
+            Open::Write | Open::Create => {
+                OpenOptions::new().read(true).write(true).create(how == Open::Create).open(path)
+            }
+        };
+        Ok(Arc::new(OsFile(file?, how)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -102,12 +96,6 @@ impl Disk for OsDisk {
     }
 }
 
-/// Opens an existing file whose whole path the kernel has in memory. After any error, a usual `open` finds the reason.
-fn open_cached(path: &Path, how: Open) -> Option<File> {
-    let access = if how == Open::Read { OFlags::RDONLY } else { OFlags::RDWR };
-    rustix::fs::openat2(CWD, path, access | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::CACHED).ok().map(File::from)
-}
-
 #[derive(Debug)]
 struct OsFile(File, Open);
 
@@ -136,12 +124,7 @@ impl DiskFile for OsFile {
 
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.0.write_all_at(bytes, position)?;
-        if let Some(ahead) = to_allocate(position..position + bytes.len() as u64)
-            && rustix::fs::fstatfs(&self.0).is_ok_and(|system| system.f_type == EXT4)
-        {
-            // A failure is harmless: the next write allocates its own blocks, or reports a full disk.
-            let _ = rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, ahead.start, ahead.end - ahead.start);
-        }
+        platform::allocate_after(&self.0, position..position + bytes.len() as u64);
         Ok(())
     }
 
@@ -150,8 +133,7 @@ impl DiskFile for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // Not `File::sync_data`, which on some systems asks again after EINTR; the answer to the first call is the only one that can be believed.
-        Ok(rustix::fs::fdatasync(&self.0)?)
+        platform::sync_data(&self.0)
     }
 
     fn set_modified(&self, modified: Timestamp) -> io::Result<()> {
@@ -177,42 +159,5 @@ impl DiskFile for OsFile {
             }
         }
         Ok(filled)
-    }
-}
-
-/// The blocks to allocate after a write. ext4 otherwise reserves them one by one, which is a quarter of the cost of an append.
-///
-/// A file grows in steps of at most an eighth of its size and 16 MiB, so that little room stays unused.
-fn to_allocate(written: Range<u64>) -> Option<Range<u64>> {
-    let step = (1 << (written.end / 8).checked_ilog2()?).min(16 * MIB);
-    let begins_a_step = step >= MIB && written.start / step < written.end / step;
-    begins_a_step.then(|| written.end..(written.end / step + 1) * step)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_large_files_get_blocks_ahead_and_only_once() {
-        let around = |position| to_allocate(position - 1..position + 1);
-        assert_eq!([to_allocate(0..0), around(4 * MIB), around(65 * MIB)], [None, None, None]);
-        assert_eq!(around(8 * MIB), Some(8 * MIB + 1..9 * MIB));
-        assert_eq!(around(1024 * MIB), Some(1024 * MIB + 1..1040 * MIB));
-    }
-
-    #[test]
-    fn without_waiting_a_file_is_not_created_and_no_end_is_reported() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("file");
-        let open = || crate::disk::without_waiting(|| OsDisk.open(&path, Open::Create));
-        assert_eq!(open().unwrap_err().kind(), io::ErrorKind::WouldBlock);
-
-        let file = OsDisk.open(&path, Open::Create).unwrap();
-        file.write_all_at(b"four", 0).unwrap();
-        let read = |len| crate::disk::without_waiting(|| file.read_at_most(&mut vec![0; len], 0));
-        assert_eq!(read(4).unwrap(), 4);
-        assert_eq!(read(5).unwrap_err().kind(), io::ErrorKind::WouldBlock);
-        assert_eq!(file.read_at_most(&mut [0; 5], 0).unwrap(), 4);
     }
 }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use rustix::fs::FlockOperation::NonBlockingLockExclusive;
 use rustix::io::Errno;
 
-use super::DiskLock;
+use super::{DiskLock, platform};
 
 /// The files that this process has locked.
 static LOCKED: Mutex<BTreeSet<FileId>> = Mutex::new(BTreeSet::new());
@@ -68,7 +68,7 @@ fn file_id(path: &Path) -> io::Result<Option<FileId>> {
 
 fn lock_both(file: &File) -> io::Result<()> {
     rustix::fs::flock(file, NonBlockingLockExclusive)?;
-    if flock_is_fcntl(file) {
+    if platform::flock_is_fcntl(file) {
         return Ok(());
     }
     match rustix::fs::fcntl_lock(file, NonBlockingLockExclusive) {
@@ -78,22 +78,6 @@ fn lock_both(file: &File) -> io::Result<()> {
         Ok(()) | Err(Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP | Errno::INVAL) => Ok(()),
         Err(error) => Err(error.into()),
     }
-}
-
-/// Network file systems make one lock of both kinds, so that the second would find the first in its way.
-#[cfg(target_os = "linux")]
-fn flock_is_fcntl(file: &File) -> bool {
-    const NFS: u32 = 0x6969;
-    const SMB: u32 = 0x517b;
-    const CIFS: u32 = 0xff53_4d42;
-    const SMB2: u32 = 0xfe53_4d42;
-    // The type is a number of 32 bits that some machines keep in a signed word.
-    rustix::fs::fstatfs(file).is_ok_and(|found| [NFS, SMB, CIFS, SMB2].contains(&(found.f_type as u32)))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn flock_is_fcntl(_: &File) -> bool {
-    false
 }
 
 #[cfg(test)]

@@ -309,7 +309,7 @@ impl Drop for Context {
 
 /// Sets a variable of the environment, unless the process may have a second thread.
 pub(super) fn set_variable(name: &str, value: &str) {
-    if !value.contains('\0') && std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1) {
+    if !value.contains('\0') && milena_system::is_single_threaded() {
         // SAFETY: no other thread exists that could read the environment.
         unsafe { std::env::set_var(name, value) };
     }

@@ -165,7 +165,7 @@ enum Outcome {
 
 impl Shared {
     fn run(&self, id: usize) {
-        env::enter_background();
+        milena_system::lower_priority_of_thread();
         let _alive = self.node.log_cleaner_metrics.thread_guard();
         let mut cleaner = self.cleaner();
         while !self.is_stopping() {

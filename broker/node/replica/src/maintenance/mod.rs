@@ -88,7 +88,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
         single_replicas.check(&node.image());
         if memory.take(now_ms) {
             // Only a panic makes it fail.
-            let _ = crate::env::spawn_blocking(crate::process_memory::release_freed).await;
+            let _ = crate::env::spawn_blocking(milena_system::release_freed_memory).await;
         }
         for (log_dir, steps) in steps.iter_mut().enumerate() {
             // An idle log dir costs nothing, however many partitions it has.

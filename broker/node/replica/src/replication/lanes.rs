@@ -4,7 +4,7 @@ use milena_metadata::image::FETCH_LANES;
 use tokio::runtime::Handle;
 
 use crate::node::ReplicaNode;
-use crate::process_memory::memory_of_this_process;
+use milena_system::memory_of_this_process;
 
 /// Maximum fetchers for one leader if `num.replica.fetchers` is not set.
 const DEFAULT_MAX: u64 = 8;

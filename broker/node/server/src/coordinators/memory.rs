@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use milena_replica::process_memory::memory_of_this_process;
+use milena_system::memory_of_this_process;
 
 /// The coordinators may use a quarter of the process's memory. Responses that describe their state may need as much again.
 const PROCESS_MEMORY_DIVISOR: u64 = 4;

@@ -4,7 +4,7 @@
 
 use milena_config::ServerConfig;
 use milena_net::Room;
-use milena_replica::process_memory::memory_of_this_process;
+use milena_system::memory_of_this_process;
 
 const QUEUED_MAX: &str = "queued.max.request.bytes";
 /// Of the process's memory, the part that requests under way may take.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
 use milena_mirror::copy::{Answer, Limits, Session, Wanted};
-use milena_replica::process_memory::memory_of_this_process;
+use milena_system::memory_of_this_process;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -1,18 +1,47 @@
-//! Gives the size of a socket's send buffer back to the system. An accepted socket has the size that was set for its listener, and
-//! that limits it to one buffer for each round trip.
+//! The calls for sockets that only Linux has. `portable.rs` has the same functions for other systems.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::time::Duration;
 
 use libc::{SO_BUF_LOCK, SOL_SOCKET, c_int, socklen_t};
+use rustix::net::{SendFlags, sockopt};
 
+/// With `SO_REUSEADDR`, a listener may bind a port to which a socket is bound that does not listen.
+pub(crate) const SHARES_BOUND_PORTS: bool = true;
 /// The flag of `SO_BUF_LOCK` for the send buffer (`linux/socket.h`).
 const SOCK_SNDBUF_LOCK: c_int = 1;
 const LENGTH: socklen_t = size_of::<c_int>() as socklen_t;
 
-/// From now on the buffer grows with the link. Fails before Linux 5.15.
+/// With `has_more`, the kernel waits for further bytes to fill its packet.
+pub(crate) fn send_flags(has_more: bool) -> SendFlags {
+    if has_more { SendFlags::MORE | SendFlags::NOSIGNAL } else { SendFlags::NOSIGNAL }
+}
+
+/// Sends bytes of a file without copying them. Returns how many the socket has taken.
+pub(crate) fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    mut position: u64,
+    len: usize,
+) -> rustix::io::Result<usize> {
+    rustix::fs::sendfile(socket, file, Some(&mut position), len)
+}
+
+/// Ends the connection if sent bytes stay unacknowledged for so long.
+pub(crate) fn limit_silence(socket: BorrowedFd<'_>, limit: Duration) {
+    // A peer that has gone already is noticed by the first read.
+    _ = sockopt::set_tcp_user_timeout(socket, limit.as_millis() as u32);
+}
+
+/// Lets the send buffer grow with the link. An accepted socket has the size that was set for its listener, which limits it to one
+/// buffer for each round trip. Linux before 5.15 keeps that size.
+pub(crate) fn unlock_send_buffer(socket: BorrowedFd<'_>) {
+    _ = unlock(socket);
+}
+
 #[expect(unsafe_code, reason = "neither rustix nor socket2 has this option")]
-pub(crate) fn unlock(socket: BorrowedFd<'_>) -> io::Result<()> {
+fn unlock(socket: BorrowedFd<'_>) -> io::Result<()> {
     let locks = locks(socket)? & !SOCK_SNDBUF_LOCK;
     // SAFETY: the socket is open, and the value has the length that is named.
     let result =

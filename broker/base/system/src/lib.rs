@@ -1,0 +1,67 @@
+//! Memory, priorities, signals and other processes.
+//!
+//! `linux.rs` has the calls that only Linux has, and `portable.rs` the same functions for other systems. Sockets and files have such a
+//! pair in their own crates.
+
+#[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux.rs")]
+#[cfg_attr(any(not(target_os = "linux"), feature = "portable"), path = "portable.rs")]
+mod platform;
+pub mod signals;
+
+use std::path::PathBuf;
+
+pub use platform::{
+    boot_id, describe, end_with_parent, is_single_threaded, limit_arenas, lower_priority_of_thread, network_namespace,
+    processes, release_freed_memory, socket_address, usage,
+};
+use rustix::process::{Resource, getrlimit};
+
+/// What this process uses. A value is `None` if the system does not tell it.
+#[derive(Debug, Default)]
+pub struct Usage {
+    /// User and system time.
+    pub cpu_seconds: Option<f64>,
+    /// The number of threads.
+    pub threads: Option<f64>,
+    /// Seconds since 1970.
+    pub start_time: Option<f64>,
+    /// The size of the address space.
+    pub virtual_bytes: Option<f64>,
+    /// The memory in use.
+    pub resident_bytes: Option<f64>,
+    /// The number of open descriptors.
+    pub open_files: Option<f64>,
+    /// Bytes read from devices.
+    pub read_bytes: Option<f64>,
+    /// Bytes written to devices.
+    pub written_bytes: Option<f64>,
+}
+
+/// Another process.
+#[derive(Debug)]
+pub struct Process {
+    /// Its executable.
+    pub program: PathBuf,
+    /// The file behind its standard output.
+    pub stdout: PathBuf,
+    /// Its working directory.
+    pub directory: PathBuf,
+    /// Its command line, with the name by which it was called.
+    pub arguments: Vec<String>,
+    /// Its variables, each as `NAME=value`.
+    pub environment: Vec<String>,
+}
+
+/// The machine's memory in bytes, or what a cgroup, `ulimit -v` or `ulimit -d` leaves of it. Default limits are parts of it.
+pub fn memory_of_this_process() -> u64 {
+    let ulimits = [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current);
+    ulimits.fold(platform::memory_bytes(), u64::min)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_memory_is_known() {
+        assert!((64 << 20..1 << 50).contains(&super::memory_of_this_process()));
+    }
+}

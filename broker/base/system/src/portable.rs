@@ -1,0 +1,69 @@
+//! The functions of `linux.rs` for other systems. Most of them do without.
+
+#![expect(unsafe_code, reason = "neither the standard library nor rustix has these calls")]
+
+use std::io;
+use std::os::unix::net::SocketAddr;
+
+use rustix::process::Pid;
+
+use crate::{Process, Usage};
+
+/// The machine's memory.
+pub(crate) fn memory_bytes() -> u64 {
+    // SAFETY: the call only reads a constant of the system.
+    let [pages, page_bytes] = [libc::_SC_PHYS_PAGES, libc::_SC_PAGESIZE].map(|name| unsafe { libc::sysconf(name) });
+    (pages as u64).saturating_mul(page_bytes as u64)
+}
+
+/// Does nothing: only glibc has arenas.
+pub fn limit_arenas(_cores: usize) {}
+
+/// Does nothing: the allocator decides when it returns memory.
+pub fn release_freed_memory() {}
+
+/// Does nothing: `nice` would lower the priority of the whole process.
+pub fn lower_priority_of_thread() {}
+
+/// Does nothing. The child must watch a pipe; a stopped one gets SIGHUP and SIGCONT when its process group is orphaned.
+pub fn end_with_parent() {}
+
+pub(crate) fn is_from_terminal(signal: &libc::siginfo_t) -> bool {
+    // SAFETY: the kernel sets the sender of every SIGINT.
+    unsafe { signal.si_pid() == 0 }
+}
+
+/// Always false, because the number of threads is unknown.
+pub fn is_single_threaded() -> bool {
+    false
+}
+
+/// Always empty.
+pub fn boot_id() -> Vec<u8> {
+    Vec::new()
+}
+
+/// Always 0: all processes share `localhost`.
+pub fn network_namespace() -> u64 {
+    0
+}
+
+/// The address of the Unix socket with this path.
+pub fn socket_address(name: &str) -> io::Result<SocketAddr> {
+    SocketAddr::from_pathname(name)
+}
+
+/// Has no values.
+pub fn usage() -> Usage {
+    Usage::default()
+}
+
+/// Always fails.
+pub fn processes() -> io::Result<Vec<Pid>> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "that works only on Linux"))
+}
+
+/// Always `None`.
+pub fn describe(_id: Pid) -> Option<Process> {
+    None
+}
