@@ -8,9 +8,11 @@ mod advice;
 mod check;
 mod cluster;
 mod daemon;
+mod dev;
 mod docker;
 mod health;
 mod kubernetes;
+mod local;
 mod provision;
 mod repair;
 mod run_class;
@@ -23,6 +25,7 @@ mod zookeeper;
 
 use std::{
     ffi::OsString,
+    io::Write as _,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -32,6 +35,7 @@ use milena_config::{Sources, given};
 use milena_rebalance::commands::{Decommission, Guard, Rebalance, Replicate};
 
 use crate::{monitoring::Defaults, registry};
+use local::launched::Launched;
 
 /// A drop-in replacement for an Apache Kafka broker.
 #[derive(Debug, Parser)]
@@ -68,7 +72,7 @@ impl ConfigArguments {
     /// Also returns the default for the ports, which `--schema-registry` does not change.
     fn sources(self, environment: Vec<(String, String)>) -> (Sources, Defaults) {
         let mut sources = Sources { file: self.file, environment, overrides: self.overrides };
-        let ports = if sources.is_empty() { Defaults::Loopback } else { Defaults::Closed };
+        let ports = if sources.configure_nothing() { Defaults::Loopback } else { Defaults::Closed };
         if self.schema_registry {
             // An unreadable file is ignored here, because startup reports it.
             let keys = given(&sources).unwrap_or_default();
@@ -90,6 +94,8 @@ struct ServerArguments {
     /// What --daemon starts: it tells the waiting command when clients are served
     #[arg(long, hide = true, conflicts_with = "daemon")]
     background: bool,
+    #[command(flatten)]
+    launched: Option<Launched>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -103,6 +109,8 @@ enum Command {
     Check(ConfigArguments),
     /// Ask the node of this container whether it serves
     Health,
+    /// Start a fresh broker or cluster for tests, beside a command or for a fixture
+    Dev(dev::Arguments),
     /// Start several brokers on this machine, to try a cluster; also kafka-cluster.sh
     #[command(
         after_help = "With a command such as cluster-id or list-endpoints it is kafka-cluster.sh: see milena help kafka-cluster"
@@ -191,6 +199,7 @@ pub fn run(
         Some(Command::Health) => health::ask(&environment),
         Some(Command::Zookeeper(arguments)) => zookeeper::start(&arguments),
         Some(Command::ZookeeperStop(_)) => zookeeper::stop(),
+        Some(Command::Dev(arguments)) => dev::run(&arguments),
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
         Some(Command::Doctor(arguments)) => milena_doctor::run(&arguments, tools::client_properties),
         Some(Command::Console(arguments)) => milena_console::run(&arguments, tools::client_properties),
@@ -207,7 +216,7 @@ pub fn run(
         Some(Command::Docker(arguments)) => docker::run(arguments, environment),
         Some(Command::Kubernetes(command)) => kubernetes::run(&command, environment),
         None => {
-            let ServerArguments { config, daemon, background } = cli.server;
+            let ServerArguments { config, daemon, background, launched } = cli.server;
             let missing = config.file.as_deref().filter(|file| !file.exists()).and_then(Path::to_str);
             if let Some(advice) = missing.and_then(advice::on_missing_file) {
                 return fail(&advice);
@@ -218,19 +227,22 @@ pub fn run(
                 return daemon::start(&others, &environment);
             }
             let place = if background { Place::Background } else { Place::Foreground };
+            let place = launched.map_or(place, Place::Launched);
             let (sources, ports) = config.sources(environment);
-            serve::run(&sources, place, serve::Extras { ports, ..serve::Extras::default() })
+            serve::run(&sources, &place, serve::Extras { ports, ..serve::Extras::default() })
         }
     }
 }
 
 /// Where a broker runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 enum Place {
     /// Under the command that was typed.
     Foreground,
     /// On its own, started by `--daemon`.
     Background,
+    /// Under `milena cluster` or `milena dev`.
+    Launched(Launched),
 }
 
 /// The option in any length that is allowed, where it cannot be a value.
@@ -249,7 +261,7 @@ fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
             let script = tools::OTHER_SCRIPTS.iter().find(|(script, _)| name.starts_with(script));
             normalized.push(argument);
             normalized.extend(script.and_then(|(_, command)| *command).map(OsString::from));
-        } else if is_storage(&normalized) {
+        } else if is_storage(&normalized) || is_command_of_dev(&normalized) {
             normalized.push(argument);
         } else if normalized[1..].iter().all(|word| word == "help")
             && let Some((_, command)) =
@@ -270,20 +282,28 @@ fn is_storage(arguments: &[OsString]) -> bool {
     arguments.get(1).is_some_and(|command| command == "storage")
 }
 
+/// The words after `milena dev --` belong to another program.
+fn is_command_of_dev(arguments: &[OsString]) -> bool {
+    arguments.get(1).is_some_and(|command| command == "dev") && arguments.iter().any(|word| word == "--")
+}
+
 /// The one line that says what went wrong.
 fn fail(message: &str) -> ExitCode {
-    use std::io::Write as _;
     let line = message.split('\n').map(str::trim).collect::<Vec<_>>().join(" ");
     // EACCES does not say which user was refused.
     let user = line
         .contains("(os error 13)")
         .then(|| format!(". Milena runs as user {}", rustix::process::geteuid().as_raw()));
-    let _ = writeln!(std::io::stderr(), "{line}{}", user.unwrap_or_default());
+    warn(&format!("{line}{}", user.unwrap_or_default()));
     ExitCode::FAILURE
+}
+
+/// A line on standard error.
+fn warn(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// A line of a tool's answer.
 fn say(line: &str) {
-    use std::io::Write as _;
     let _ = writeln!(std::io::stdout(), "{line}");
 }

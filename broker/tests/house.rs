@@ -147,13 +147,12 @@ fn the_readme_of_a_group_names_each_of_its_crates() {
 
 #[test]
 fn sockets_have_one_home_and_raft_another() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let is_above_sockets =
         |member: &String| !member.starts_with("broker/base") && !member.starts_with("broker/clients");
     let mut files =
         sources_of(product().into_iter().filter(is_above_sockets).chain(["broker/base/object-store".to_owned()]));
     files.retain(|path| ["TcpListener", "TcpStream", "UdpSocket"].iter().any(|name| code(path).contains(name)));
-    assert_eq!(files, [root.join("src/cli/cluster.rs")], "sockets belong into broker/base/net");
+    assert!(files.is_empty(), "sockets belong into broker/base/net: {files:#?}");
 
     let wrong: Vec<String> =
         uses("../controller/src", "openraft").into_iter().filter(|line| !line.starts_with("raft/")).collect();
@@ -161,23 +160,19 @@ fn sockets_have_one_home_and_raft_another() {
 }
 
 #[test]
-fn calls_of_linux_stay_in_a_few_modules() {
-    let words = "libc:: memmap2 os::linux \"/proc \"/sys/ sendfile( preadv2( fallocate( fstatfs( sysinfo( sockopt::";
+fn calls_of_linux_stay_behind_one_boundary_in_each_crate() {
+    let words =
+        "memmap2 os::linux target_os target_env \"/proc \"/sys/ sendfile( preadv2( fallocate( fstatfs( sysinfo( nice(";
     let homes = [
-        "base/net/src/send.rs",
-        "base/net/src/send_buffer.rs",
-        "base/net/src/socket.rs",
-        "base/sasl/src/kerberos/library/site.rs",
-        "base/sasl/src/kerberos/library.rs",
-        "base/zookeeper/src/local.rs",
-        "clients/tools/src/signals.rs",
-        "node/replica/src/process_memory.rs",
+        "base/net/src/lib.rs",
+        "base/net/src/platform/linux.rs",
+        "base/system/src/lib.rs",
+        "base/system/src/linux.rs",
+        // It reads the mounts of a container.
         "src/cli/docker/setup.rs",
-        "src/cli/stop.rs",
-        "src/monitoring/collect/process.rs",
-        "storage/src/disk/os.rs",
-        "storage/src/disk/os_lock.rs",
-        "storage/src/disk/resident.rs",
+        "storage/src/disk/linux/mod.rs",
+        "storage/src/disk/linux/resident.rs",
+        "storage/src/disk.rs",
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut files = sources_of(product());

@@ -59,7 +59,7 @@ const BARE_CALLS: [&str; 9] = [
 ];
 
 /// The files that have such calls, how many, and what they touch.
-const WITHOUT_REASON: [(&str, usize, &str); 20] = [
+const WITHOUT_REASON: [(&str, usize, &str); 21] = [
     ("node/replica/src/store_access.rs", 1, "objects; it takes a reason"),
     ("node/replica/src/store_access/chunk.rs", 1, "the cache"),
     ("node/replica/src/replica/directories.rs", 1, "a note"),
@@ -70,6 +70,7 @@ const WITHOUT_REASON: [(&str, usize, &str); 20] = [
     ("node/server/src/startup/adoption/adopt.rs", 1, "a note"),
     ("node/server/src/startup/adoption/dirs.rs", 3, "notes, and the metadata that a release has handed over"),
     ("src/cli/health.rs", 1, "a socket"),
+    ("src/cli/local/directory.rs", 3, "the temporary directory of `milena dev`"),
     ("src/cli/tools.rs", 1, "a link to the binary"),
     ("storage/src/log.rs", 1, "a snapshot"),
     ("storage/src/log/move_to.rs", 1, "a note"),

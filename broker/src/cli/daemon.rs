@@ -25,7 +25,6 @@ pub(super) const OUTPUT: &str = "kafkaServer.out";
 
 /// How long the command waits for the broker to serve or fail. Init scripts allow a minute or more.
 const WAIT_SECONDS: i64 = 30;
-const WAIT: Timespec = Timespec { tv_sec: WAIT_SECONDS, tv_nsec: 0 };
 const SECOND: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// The directory that `$LOG_DIR` names.
@@ -34,7 +33,7 @@ pub(super) fn log_dir(environment: &[(String, String)]) -> Option<&Path> {
 }
 
 /// Starts the broker with these arguments (without the program's name) and returns when it serves or has failed, or after
-/// [`WAIT`].
+/// [`WAIT_SECONDS`].
 pub(super) fn start(arguments: &[OsString], environment: &[(String, String)]) -> ExitCode {
     let output = log_dir(environment).unwrap_or(Path::new("logs")).join(OUTPUT);
     match spawn(arguments, &output) {
@@ -118,11 +117,6 @@ enum Told {
     Nothing,
 }
 
-/// Waits until a broker that was started with `--background` serves; false if it ended or took longer than [`WAIT`].
-pub(super) fn is_ready(pipe: io::PipeReader) -> bool {
-    matches!(wait(&pipe, WAIT), Ok(Told::Serves))
-}
-
 fn wait(mut ready: &io::PipeReader, limit: Timespec) -> io::Result<Told> {
     if poll(&mut [PollFd::new(&ready, PollFlags::IN)], Some(&limit))? == 0 {
         return Ok(Told::Nothing);
@@ -138,10 +132,10 @@ fn printed(output: &Path, from: u64) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&printed).into_owned())
 }
 
-/// Tells the waiting command that clients are served. It may be gone, and then nobody needs to know.
-pub(super) fn ready() {
+/// Writes a line to the waiting command, which may be gone. An empty one says that clients are served.
+pub(super) fn report(line: &str) {
     if let Ok(pipe) = io::stdin().as_fd().try_clone_to_owned() {
-        let _ = File::from(pipe).write_all(b"\n");
+        let _ = File::from(pipe).write_all(format!("{}\n", line.replace('\n', " ")).as_bytes());
     }
 }
 
@@ -166,10 +160,10 @@ mod tests {
 
         let (ready, mut broker) = io::pipe().unwrap();
         broker.write_all(b"\n").unwrap();
-        assert_eq!(wait(&ready, WAIT).unwrap(), Told::Serves);
+        assert_eq!(wait(&ready, SECOND).unwrap(), Told::Serves);
 
         let (ready, broker) = io::pipe().unwrap();
         drop(broker);
-        assert_eq!(wait(&ready, WAIT).unwrap(), Told::Ended);
+        assert_eq!(wait(&ready, SECOND).unwrap(), Told::Ended);
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn run(arguments: Arguments, environment: Vec<(String, String)>) -> E
         {
             format(&setup, cluster_id, controllers)?;
         }
-        Ok(serve::run(&sources, Place::Foreground, setup.extras))
+        Ok(serve::run(&sources, &Place::Foreground, setup.extras))
     };
     run().unwrap_or_else(|message| fail(&message))
 }
@@ -95,6 +95,10 @@ fn translate(variables: impl Iterator<Item = (String, String)>, root: &Path) -> 
     log_dirs::check_user(&mut setup)?;
     log_dirs::name_the_cluster(&mut setup);
     replicate_internal_topics(&mut setup);
+    if setup.file.is_none() {
+        // The files of the images do not set this key to 0, as Kafka's shipped file does.
+        setup.set_default("group.initial.rebalance.delay.ms", "3000");
+    }
     secrets::stores(&mut setup)?;
     bitnami::certificates(&mut setup)?;
     bitnami::users(&mut setup)?;

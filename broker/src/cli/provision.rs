@@ -68,7 +68,7 @@ pub(super) fn topics(variables: &[(String, String)]) -> Result<Vec<CreatableTopi
 }
 
 /// Numbers that are left out are the broker's defaults.
-fn topic(entry: &str) -> Option<CreatableTopic> {
+pub(super) fn topic(entry: &str) -> Option<CreatableTopic> {
     let mut fields = entry.splitn(4, ':');
     let policy =
         |policy| CreatableTopicConfig::default().with_name(text("cleanup.policy")).with_value(Some(text(policy)));
@@ -84,8 +84,12 @@ fn topic(entry: &str) -> Option<CreatableTopic> {
 pub(super) async fn create_topics(node: &Node, topics: Vec<CreatableTopic>) -> Vec<CreatableTopic> {
     let mut waiting = Vec::new();
     for topic in topics {
-        if node.image().topics.by_name(&topic.name).is_none() && !try_to_create(node, &topic).await {
-            waiting.push(topic);
+        match try_to_create(node, &topic).await {
+            Ok(true) => {}
+            Ok(false) => waiting.push(topic),
+            Err(reason) => {
+                tracing::error!(target: "milena", "cannot create {} of KAFKA_CREATE_TOPICS: {reason}", topic.name.0);
+            }
         }
     }
     waiting
@@ -102,30 +106,33 @@ pub(super) async fn create_topics_later(node: &Node, mut waiting: Vec<CreatableT
     }
 }
 
-/// Returns false if it is worth another try.
-async fn try_to_create(node: &Node, topic: &CreatableTopic) -> bool {
+/// Returns whether the topic exists now; if not, it is worth another try. The error is the controller's refusal.
+pub(super) async fn try_to_create(node: &Node, topic: &CreatableTopic) -> Result<bool, String> {
+    if node.image().topics.by_name(&topic.name).is_some() {
+        return Ok(true);
+    }
     let replicas = match topic.replication_factor {
         -1 => node.settings().default_replication_factor,
         factor => factor,
     };
     if replicas.max(0) as usize > node.image().brokers.alive().count() {
-        return false;
+        return Ok(false);
     }
     let mut topic = topic.clone();
     if node.protects_topic(&topic.name) {
         milena_server::registry::complete_topic(node, &mut topic);
     }
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-    let Ok(answer) = node.submit((7, request), CONTROLLER_TIMEOUT).await else { return false };
+    let Ok(answer) = node.submit((7, request), CONTROLLER_TIMEOUT).await else { return Ok(false) };
     for row in answer.topics {
         let (name, message) = (row.name.0, row.error_message.unwrap_or_default());
         match ResponseError::try_from_code(row.error_code) {
             None => tracing::info!(target: "milena", "Created topic {name}."),
             Some(ResponseError::TopicAlreadyExists) => {}
-            Some(_) => tracing::error!(target: "milena", "cannot create {name} of KAFKA_CREATE_TOPICS: {message}"),
+            Some(_) => return Err(message.to_string()),
         }
     }
-    true
+    Ok(true)
 }
 
 #[cfg(test)]

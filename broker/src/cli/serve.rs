@@ -1,23 +1,25 @@
 //! Runs the broker until a signal ends it.
 
-use std::{convert::Infallible, future::pending, process::ExitCode, time::Duration};
+use std::{convert::Infallible, future::pending, io::ErrorKind, process::ExitCode, time::Duration};
 
 use futures_util::future::OptionFuture;
 use milena_config::internal_topics::FittedKeys;
 use milena_config::{Advertised, Loaded, ServerConfig, Sources, load};
 use milena_metadata::scram::ScramMechanism;
-use milena_system::memory_of_this_process;
+use milena_net::ListenerError;
 use milena_server::{
-    Broker, descriptors,
+    Broker, StartError, descriptors,
     logging::{self, Levels, lifecycle},
 };
 use milena_storage::validate::provide_decompression_buffers;
+use milena_system::memory_of_this_process;
 use tokio::time::timeout;
 
 use crate::monitoring::{Defaults, Monitoring, Ports};
 
 use super::{
     Place, daemon, fail, health,
+    local::launched::watch_launcher,
     provision::{self, User},
     signals::Signals,
 };
@@ -29,13 +31,19 @@ const ALMOST_STARTED: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(super) struct Extras {
     pub(super) warnings: Vec<String>,
+    pub(super) notes: Vec<String>,
     pub(super) scram_users: Vec<(ScramMechanism, User)>,
     pub(super) ports: Defaults,
     pub(super) fitted_keys: FittedKeys,
 }
 
 /// Starts, serves, stops. The exit code is that of Kafka's JVM: 143, 130 or 129 after TERM, INT or HUP, 1 on a failure.
-pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
+pub(super) fn run(sources: &Sources, place: &Place, extras: Extras) -> ExitCode {
+    if let Place::Launched(_) = place
+        && let Err(error) = watch_launcher()
+    {
+        return fail(&format!("cannot start threads: {error}"));
+    }
     let Loaded { mut config, warnings, notes } = match load(sources) {
         Ok(loaded) => loaded,
         Err(error) => return fail(&error.to_string()),
@@ -45,8 +53,17 @@ pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
     for warning in extras.warnings.iter().chain(&warnings) {
         tracing::warn!(target: "kafka.server.KafkaConfig", "{warning}");
     }
-    for note in &notes {
+    for note in notes.iter().chain(&extras.notes) {
         tracing::info!(target: "kafka.server.KafkaConfig", "{note}");
+    }
+    if sources.file.is_none()
+        && extras.ports == Defaults::Closed
+        && !config.static_config.contains_key("console.listener")
+    {
+        tracing::info!(
+            target: "milena",
+            "The console is closed, because a key is set. console.listener=http://127.0.0.1:9480 opens it"
+        );
     }
     descriptors::raise_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -67,13 +84,13 @@ pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
 
 async fn serve(
     config: ServerConfig,
-    place: Place,
+    place: &Place,
     variables: &[(String, String)],
     extras: &Extras,
 ) -> Result<ExitCode, String> {
     let (node_id, roles) = (config.node_id, config.process_roles);
     let mut signals = Signals::install().map_err(|error| format!("cannot register signal handlers: {error}"))?;
-    if place == Place::Background {
+    if *place == Place::Background {
         signals.outlive_the_terminal();
     }
     end_on_panic();
@@ -97,7 +114,7 @@ async fn serve(
             started
         }
     };
-    let broker = started.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let broker = started.map_err(|error| error.to_string())?.map_err(explained)?;
     if let Err(reason) = monitoring.watch(broker.node()) {
         broker.shutdown().await;
         return Err(reason);
@@ -131,7 +148,7 @@ async fn serve(
 async fn announce(
     broker: &Broker,
     monitoring: &Monitoring,
-    place: Place,
+    place: &Place,
     variables: &[(String, String)],
     extras: &Extras,
 ) -> Infallible {
@@ -155,12 +172,26 @@ async fn announce(
     let build = lifecycle::Build { commit: env!("MILENA_BUILD"), is_optimised: env!("MILENA_OPT_LEVEL") != "0" };
     lifecycle::started(node.id, roles, broker.addresses(), is_secured, build);
     health::notify_systemd(variables);
-    if place == Place::Background {
-        daemon::ready();
+    match place {
+        Place::Foreground => {}
+        Place::Background => daemon::report(""),
+        Place::Launched(launched) => daemon::report(&launched.prepare(node).await.err().unwrap_or_default()),
     }
     let answers = OptionFuture::from(checks.map(|checks| health::answer(checks, node)));
     tokio::join!(provision::create_topics_later(node, waiting), answers);
     pending().await
+}
+
+/// Adds to a port that is in use how to choose another one.
+fn explained(error: StartError) -> String {
+    match &error {
+        StartError::Listener(ListenerError::Bind { address, source }) if source.kind() == ErrorKind::AddrInUse => {
+            let example = "--override listeners=PLAINTEXT://localhost:9192, or take free ports with milena dev";
+            let example = if address.port() == 9092 { format!(": for example {example}") } else { String::new() };
+            format!("{error}. Stop the other program, or choose another port in listeners{example}")
+        }
+        _ => error.to_string(),
+    }
 }
 
 fn note_addresses_as_reached(config: &ServerConfig) {

@@ -5,12 +5,15 @@
 
 use std::{future::pending, io};
 
+use milena_system::signals::{Interrupts, is_ignored};
 use milena_tools::unless_ignored;
+use rustix::process::Signal as Number;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// A signal that arrived, and the exit code that a JVM gives it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ended {
+    pub(super) signal: Number,
     pub(super) name: &'static str,
     pub(super) exit_code: u8,
 }
@@ -24,9 +27,6 @@ pub(super) struct Signals {
     _file_size: Signal,
 }
 
-/// SIGXFSZ of Linux.
-const FILE_SIZE: i32 = 25;
-
 impl Signals {
     /// Installs the handlers, once in a process: a second call would see the first one's.
     pub(super) fn install() -> io::Result<Self> {
@@ -34,8 +34,13 @@ impl Signals {
             terminate: unless_ignored(SignalKind::terminate())?,
             interrupt: unless_ignored(SignalKind::interrupt())?,
             hangup: unless_ignored(SignalKind::hangup())?,
-            _file_size: signal(SignalKind::from_raw(FILE_SIZE))?,
+            _file_size: signal(SignalKind::from_raw(Number::XFSZ.as_raw()))?,
         })
+    }
+
+    /// Call it before [`Self::install`]. `None` if SIGINT is ignored.
+    pub(super) fn watch_interrupts() -> io::Result<Option<Interrupts>> {
+        (!is_ignored(Number::INT.as_raw())).then(Interrupts::watch).transpose()
     }
 
     /// What `--daemon` starts outlives its terminal, as under `nohup`: the handler stays, and nothing follows from it.
@@ -46,9 +51,9 @@ impl Signals {
     /// Waits for the next of them.
     pub(super) async fn next(&mut self) -> Ended {
         tokio::select! {
-            () = heard(self.terminate.as_mut()) => Ended { name: "SIGTERM", exit_code: 143 },
-            () = heard(self.interrupt.as_mut()) => Ended { name: "SIGINT", exit_code: 130 },
-            () = heard(self.hangup.as_mut()) => Ended { name: "SIGHUP", exit_code: 129 },
+            () = heard(self.terminate.as_mut()) => Ended { signal: Number::TERM, name: "SIGTERM", exit_code: 143 },
+            () = heard(self.interrupt.as_mut()) => Ended { signal: Number::INT, name: "SIGINT", exit_code: 130 },
+            () = heard(self.hangup.as_mut()) => Ended { signal: Number::HUP, name: "SIGHUP", exit_code: 129 },
         }
     }
 }

@@ -57,3 +57,16 @@ fn a_local_cluster_survives_a_killed_broker_and_stops_as_one() {
     assert_eq!(cluster.end("TERM"), Some(143));
     assert!(pids.iter().all(|pid| test_kill_process(*pid).is_err()), "no broker is left");
 }
+
+#[test]
+fn no_broker_outlives_a_killed_launcher_and_the_ports_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || {
+        let mut cluster = Process::spawn("the cluster", milena().args(["cluster", "1"]).current_dir(dir.path()));
+        (cluster.until_printed("Bootstrap servers: "), cluster)
+    };
+    let (server, mut cluster) = start();
+    cluster.end("KILL");
+    until("the broker has ended", || Client::try_to_connect(&server).err());
+    assert_eq!(start().0, server);
+}

@@ -10,6 +10,7 @@ mod cli;
 mod client;
 #[path = "../data_path/main.rs"]
 mod data_path;
+mod dev;
 mod fail_closed;
 #[path = "../limits/main.rs"]
 mod limits;

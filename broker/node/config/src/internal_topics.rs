@@ -61,7 +61,7 @@ mod tests {
             (3, Some((min_isr, "1")), ["3", "3", "1"]),
             (3, Some((factor, "1")), ["3", "1", "1"]),
         ] {
-            let mut config = crate::shipped::values(&[]);
+            let mut config = crate::shipped::values();
             config.extend(set.map(|(key, value)| (key.to_owned(), value.to_owned())));
             let fitted = FittedKeys::except(|key| set.is_some_and(|(set, _)| set == key)).fit(&config, brokers);
             assert_eq!([OFFSETS_FACTOR, factor, min_isr].map(|key| &fitted[key]), expected, "{brokers}, {set:?}");

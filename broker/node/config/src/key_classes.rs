@@ -326,7 +326,7 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
 }
 
 /// Whether this broker has something to say about a key: it is Kafka's, or Kafka once had it.
-pub(super) fn is_known(name: &str) -> bool {
+pub fn is_known(name: &str) -> bool {
     let name = sasl_key(name).or(tls::of_single_listener(name)).unwrap_or(name);
     broker_key(name).is_some()
         || reason(name).is_some()

@@ -30,6 +30,14 @@ impl Sources {
     pub fn is_empty(&self) -> bool {
         self.file.is_none() && self.overrides.is_empty() && environment::keys(&self.environment).next().is_none()
     }
+
+    /// Whether there is no file, no override, and no variable for a key that a broker has. An application's
+    /// `KAFKA_BOOTSTRAP_SERVERS` is none.
+    pub fn configure_nothing(&self) -> bool {
+        let is_of_broker = |key: &str| key_classes::is_known(key) || key_names::meant(key).is_some();
+        let mut variables = environment::keys(&self.environment);
+        self.file.is_none() && self.overrides.is_empty() && !variables.any(|(_, key, _)| is_of_broker(&key))
+    }
 }
 
 /// A configuration and what a person should know about it.
@@ -67,7 +75,7 @@ fn layers(sources: &Sources) -> Result<Layers, ConfigError> {
     }
     let (unset, shipped) = match file {
         Some(_) => (Unset::AsKafka, BTreeMap::new()),
-        None => (Unset::LoopbackListeners, shipped::values(&sources.environment)),
+        None => (Unset::LoopbackListeners, shipped::values()),
     };
     let warnings = file.as_mut().map(|file| std::mem::take(&mut file.warnings)).unwrap_or_default();
     let mut set = file.map_or_else(|| shipped.clone(), |file| file.values);
@@ -244,4 +252,25 @@ fn shown(mut set: BTreeMap<String, String>, unset: Unset) -> BTreeMap<String, St
         set.entry("advertised.listeners".to_owned()).or_insert_with(|| "PLAINTEXT://localhost:9092".to_owned());
     }
     set
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An application's variable closed the console, and delayed each new group by three seconds.
+    #[test]
+    fn only_the_variable_of_a_brokers_key_is_a_configuration() {
+        let with = |name: &str| Sources { environment: vec![(name.to_owned(), "1".to_owned())], ..Sources::default() };
+        for name in ["KAFKA_BOOTSTRAP_SERVERS", "KAFKA_BROKERS", "KAFKA_GROUP_ID", "PATH"] {
+            assert!(with(name).configure_nothing(), "{name}");
+            assert_eq!(given(&with(name)).unwrap()["group.initial.rebalance.delay.ms"], "0", "{name}");
+        }
+        for name in "KAFKA_NUM_PARTITIONS KAFKA_CFG_NODE_ID KAFKA_PORT KAFKA_SUPER_USERS KAFKA_CONSOLE_READ_ONLY \
+                     KAFKA_ZOOKEEPER_CONNECT KAFKA_LISTENER_NAME_A_PLAIN_SASL_JAAS_CONFIG"
+            .split(' ')
+        {
+            assert!(!with(name).configure_nothing(), "{name}");
+        }
+    }
 }

@@ -1,12 +1,9 @@
 //! The values of Kafka's shipped `config/server.properties`, for a start without a file.
 //!
 //! What concerns listeners is not here: without a file they stay on loopback (`listeners`). The data goes to
-//! `./milena-data` instead of `/tmp`. `KAFKA_*` variables mean a container, and the official image's file does not set
-//! `group.initial.rebalance.delay.ms`: there a new group waits three seconds for more members.
+//! `./milena-data` instead of `/tmp`.
 
 use std::collections::BTreeMap;
-
-use super::environment;
 
 /// What a key means that nobody set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,7 +14,8 @@ pub(super) enum Unset {
     LoopbackListeners,
 }
 
-const VALUES: [(&str, &str); 16] = [
+const VALUES: [(&str, &str); 17] = [
+    ("group.initial.rebalance.delay.ms", "0"),
     ("log.dirs", "./milena-data"),
     ("num.network.threads", "3"),
     ("num.io.threads", "8"),
@@ -36,11 +34,7 @@ const VALUES: [(&str, &str); 16] = [
     ("log.retention.check.interval.ms", "300000"),
 ];
 
-const WITHOUT_VARIABLES: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
-
 /// Keys and values, as a file would have set them.
-pub(super) fn values(variables: &[(String, String)]) -> BTreeMap<String, String> {
-    let is_container = environment::keys(variables).next().is_some();
-    let values = VALUES.into_iter().chain((!is_container).then_some(WITHOUT_VARIABLES));
-    values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+pub(super) fn values() -> BTreeMap<String, String> {
+    VALUES.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }

@@ -40,6 +40,13 @@ fn a_container_serves_all_interfaces() {
 }
 
 #[test]
+fn a_container_without_a_file_delays_new_groups_as_the_images_do() {
+    check("", &[], &["group.initial.rebalance.delay.ms=3000"]);
+    check("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", &[], &["group.initial.rebalance.delay.ms=0"]);
+    check("", &[(MOUNTED_FILE, "node.id=1")], &["group.initial.rebalance.delay.ms="]);
+}
+
+#[test]
 fn a_refusal_names_both_retentions_and_no_secret() {
     let refusal = |variables| translated(variables, &[]).map(drop).unwrap_err();
     let both = refusal("KAFKA_CFG_LOG_RETENTION_HOURS=17 & KAFKA_LOG_RETENTION_HOURS=9000");

@@ -92,7 +92,7 @@ pub(super) fn run(arguments: &Arguments, environment: Vec<(String, String)>) -> 
     let file = files.join(SERVER_FILE);
     write(&file, &properties::write(&server))?;
     write(&files.join("client.properties"), &properties::write(&client))?;
-    Ok(serve::run(&Sources { file: Some(file), environment, overrides: Vec::new() }, Place::Foreground, extras))
+    Ok(serve::run(&Sources { file: Some(file), environment, overrides: Vec::new() }, &Place::Foreground, extras))
 }
 
 /// The file of the node, if this process runs in a pod of the chart.

@@ -1,0 +1,96 @@
+//! The options of `milena dev`, and the configuration that they mean.
+
+use std::{collections::BTreeSet, ffi::OsString, path::PathBuf};
+
+use clap::Args;
+use milena_config::{is_known_key, of_option};
+use milena_metadata::decide::validate_topic_name;
+
+use crate::cli::{
+    local::{Layout, is_chosen_by_launcher},
+    property, provision,
+};
+
+/// Kafka's defaults for these keys would be most of a test's time.
+const KEYS: [(&str, &str); 5] = [
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+    ("group.min.session.timeout.ms", "200"),
+];
+/// The same for the keys that consumer, share and streams groups each have.
+const KEYS_OF_GROUPS: [(&str, &str); 4] = [
+    ("assignment.interval.ms", "0"),
+    ("heartbeat.interval.ms", "100"),
+    ("min.heartbeat.interval.ms", "100"),
+    ("min.session.timeout.ms", "200"),
+];
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Arguments {
+    /// Create this topic first; may be repeated
+    #[arg(long = "topic", value_name = "NAME[:PARTITIONS[:REPLICAS[:POLICY]]]")]
+    pub(super) topics: Vec<String>,
+    /// How many nodes; three survive the loss of one
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: u16,
+    /// The port of the first node; the others get the next ones. Without it they get free ones
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+    /// Keep the data and the logs in this directory, instead of a temporary one
+    #[arg(long)]
+    pub(super) dir: Option<PathBuf>,
+    /// Set a key of every node; may be repeated
+    #[arg(long = "override", value_name = "property=value", value_parser = property)]
+    overrides: Vec<(String, String)>,
+    /// Print one line of JSON when the cluster is ready, and stop when standard input ends
+    #[arg(long, conflicts_with = "command")]
+    pub(super) json: bool,
+    /// Run this command with KAFKA_BOOTSTRAP_SERVERS and SCHEMA_REGISTRY_URL, and exit with its code
+    #[arg(last = true)]
+    pub(super) command: Vec<OsString>,
+}
+
+impl Arguments {
+    /// The error says which option is wrong.
+    pub(super) fn layout(&self) -> Result<Layout, String> {
+        let mut names = BTreeSet::new();
+        for entry in &self.topics {
+            let name = self.check_topic(entry).map_err(|reason| format!("--topic {entry}: {reason}"))?;
+            if !names.insert(name) {
+                return Err(format!("--topic {entry}: that topic is named twice"));
+            }
+        }
+        for (key, _) in &self.overrides {
+            check_key(key).map_err(|reason| format!("--override {key}: {reason}"))?;
+        }
+
+        let of_groups = |kind| KEYS_OF_GROUPS.map(|(key, value)| (format!("group.{kind}.{key}"), value.to_owned()));
+        let mut overrides = KEYS.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
+        overrides.extend(["consumer", "share", "streams"].into_iter().flat_map(of_groups));
+        overrides.extend(self.overrides.iter().cloned());
+        Ok(Layout { nodes: self.nodes, host: super::HOST, port: self.port, has_registry: true, overrides })
+    }
+
+    /// Returns the topic's name. The controller checks the rest.
+    fn check_topic(&self, entry: &str) -> Result<String, String> {
+        let topic = provision::topic(entry).ok_or("expected NAME[:PARTITIONS[:REPLICAS[:POLICY]]]")?;
+        validate_topic_name(&topic.name).map_err(|error| error.to_string())?;
+        if i32::from(topic.replication_factor) > i32::from(self.nodes) {
+            return Err(format!("that needs --nodes {}", topic.replication_factor));
+        }
+        Ok(topic.name.to_string())
+    }
+}
+
+fn check_key(key: &str) -> Result<(), String> {
+    if is_chosen_by_launcher(key) {
+        return Err("milena dev chooses the addresses and directories itself; see --nodes, --port and --dir".to_owned());
+    }
+    if is_known_key(key) {
+        return Ok(());
+    }
+    let suggestion = of_option(key).map(|meant| format!("; did you mean {meant}?"));
+    Err(format!("a broker has no such key{}", suggestion.unwrap_or_default()))
+}
