@@ -134,6 +134,22 @@ impl Broker {
         Self::start_nodes(program, dir, &free_ports(count), pinned::BROKER_CORE, properties)
     }
 
+    /// Formats all nodes, and then starts them at once on both cores. Also returns when their processes began.
+    pub(crate) fn start_together(
+        program: &Program,
+        dir: &Path,
+        count: usize,
+        more: &str,
+    ) -> Outcome<(Vec<Self>, Instant)> {
+        let (ports, dir_of) = (free_ports(count), |index: usize| dir.join(index.to_string()));
+        (0..count).try_for_each(|index| prepare(program, &dir_of(index), &ports, index, more).map(drop))?;
+        let started = Instant::now();
+        let launch = |index| Self::launch_prepared(program, &dir_of(index), &ports, index, pinned::BOTH_CORES);
+        let mut nodes = (0..count).map(launch).collect::<Outcome<Vec<_>>>()?;
+        nodes.iter_mut().try_for_each(|node| node.await_answer(started + PATIENCE, Duration::from_millis(10)))?;
+        Ok((nodes, started))
+    }
+
     /// Starts a cluster on both cores. Each node has a second listener, which has TLS.
     pub(crate) fn start_on_both_cores(program: &Program, dir: &Path, count: usize) -> Outcome<Vec<Self>> {
         let ports: Vec<_> = free_ports(count).into_iter().map(|it| Ports { tls: Some(free_port()), ..it }).collect();
@@ -187,20 +203,20 @@ impl Broker {
         more: &str,
         cores: &'static str,
     ) -> Outcome<(Self, Option<Duration>)> {
-        empty_dir(dir)?;
-        fs::create_dir_all(dir.join("data"))?;
-        let properties = dir.join("server.properties");
-        fs::write(&properties, properties_text(ports, index, &dir.join("data")) + more)?;
-        let format = match program {
-            Program::Milena { .. } => None,
-            Program::Kafka { .. } => Some(format(program, &properties, ports)?),
-        };
+        let format = prepare(program, dir, ports, index, more)?;
+        Ok((Self::launch_prepared(program, dir, ports, index, cores)?, format))
+    }
+
+    fn launch_prepared(
+        program: &Program,
+        dir: &Path,
+        ports: &[Ports],
+        index: usize,
+        cores: &'static str,
+    ) -> Outcome<Self> {
         let child = spawn(program, dir, ports[0].plain, cores)?;
         let cluster: Vec<_> = ports.iter().map(|ports| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.plain))).collect();
-        Ok((
-            Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster, cores },
-            format,
-        ))
+        Ok(Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster, cores })
     }
 
     pub(crate) fn tls_port(&self) -> Option<u16> {
@@ -304,6 +320,15 @@ impl Drop for Broker {
 /// The id of the cluster whose first node has this port. A mirror refuses a source with the id of its own cluster.
 fn cluster_id(first_port: u16) -> String {
     format!("4L6g3nShT-eMCtK-{first_port:05}w")
+}
+
+/// Writes the file of a node. Returns the time that formatting took.
+fn prepare(program: &Program, dir: &Path, ports: &[Ports], index: usize, more: &str) -> Outcome<Option<Duration>> {
+    empty_dir(dir)?;
+    fs::create_dir_all(dir.join("data"))?;
+    let properties = dir.join("server.properties");
+    fs::write(&properties, properties_text(ports, index, &dir.join("data")) + more)?;
+    matches!(program, Program::Kafka { .. }).then(|| format(program, &properties, ports)).transpose()
 }
 
 fn spawn(program: &Program, dir: &Path, first_port: u16, cores: &str) -> Outcome<Child> {

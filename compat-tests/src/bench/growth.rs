@@ -1,5 +1,5 @@
 //! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
-//! and so do W36 and W50 to W90.
+//! and so do W19, W36 and W50 to W90.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -17,7 +17,8 @@ use crate::{Outcome, bench::shell::say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 23] = [
+pub(crate) const ALL: [(&str, &str, Measure); 24] = [
+    ("W19", "from the start of one and of three nodes to a group's first record", super::first_record::run),
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),

@@ -149,7 +149,7 @@ impl Results {
         self.is_warm(workload) && !cells.any(|cell| matches!(cell, Some(Cell::Overloaded)))
     }
 
-    /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. W17 and W18 need no warm-up,
+    /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. W17 to W19 need no warm-up,
     /// and W30 to W34 lack one.
     fn is_warm(&self, workload: &str) -> bool {
         let run = self.runs.iter().find(|run| run.workloads.contains(workload));
@@ -157,7 +157,7 @@ impl Results {
         let compilers = self.figures_of(workload).find(|figure| figure.metric == "JIT compilers");
         let compilers = compilers.and_then(|figure| figure.kafka?.median());
         if curve.is_none() && compilers.is_none() {
-            return !growth::ALL.iter().any(|(id, ..)| workload.starts_with(id));
+            return workload.starts_with("W19") || !growth::ALL.iter().any(|(id, ..)| workload.starts_with(id));
         }
         curve.is_none_or(Curve::is_warm) && compilers.is_none_or(|percent| percent <= COMPILERS_PERCENT_MAX)
     }

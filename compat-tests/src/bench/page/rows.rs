@@ -27,6 +27,8 @@ const TRANSACTION: (&str, &str) = ("broker CPU", "µs/transaction");
 const MEMORY: (&str, &str) = ("memory", "MB resident");
 const ALL_MEMORY: (&str, &str) = ("memory of all brokers", "MB resident");
 const START: (&str, &str) = ("exec to first Metadata answer", "ms");
+const FIRST_RECORD: (&str, &str) = ("start to a group's first record", "ms");
+const NODE_MEMORY: (&str, &str) = ("memory of each node", "MB resident");
 const REBALANCE: (&str, &str) = ("broker CPU", "ms/rebalance");
 const JOIN: (&str, &str) = ("stable after a join", "ms");
 const LEAVE: (&str, &str) = ("stable after a leave", "ms");
@@ -119,6 +121,11 @@ pub(super) const TABLE: &[Row] = &[
     row("W14/10", ("commit p99", "ms"), ""),
     row("W17", MEMORY, "no load"),
     row("W18", START, "start"),
+    heading("In a test suite"),
+    row("W19", FIRST_RECORD, "one node"),
+    row("W19", NODE_MEMORY, ""),
+    row("W19/3", FIRST_RECORD, "three nodes"),
+    row("W19/3", NODE_MEMORY, ""),
     heading("Groups"),
     row("W22/1", JOIN, "classic, 1 member"),
     row("W22/100", JOIN, "classic, 100 members"),
