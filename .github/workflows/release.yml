@@ -36,17 +36,39 @@ jobs:
     with:
       kinds: build
 
+  macos:
+    needs: tag
+    permissions:
+      contents: read
+    uses: ./.github/workflows/macos.yml
+
   files:
-    needs: builds
+    needs: [builds, macos]
     permissions:
       contents: read
     uses: ./.github/workflows/parts.yml
     with:
       kinds: release
 
+  files-on-macos:
+    needs: files
+    runs-on: macos-14
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: artifacts
+      - run: xtask/packaging/tests/run.sh artifacts
+
   # Only this job may write, and it runs no code of the repository.
   publish:
-    needs: [tests, files]
+    needs: [tests, files-on-macos]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:
@@ -72,7 +94,10 @@ jobs:
         run: |
           skopeo login "${IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
           version=${GITHUB_REF_NAME#v}
-          skopeo copy --all "oci-archive:milena-$version-image.oci.tar" "docker://$IMAGE:$version"
+          # Testcontainers for Node and Python read the tag as a version of Confluent's platform.
+          for tag in "$version" 8.0.0; do
+            skopeo copy --all "oci-archive:milena-$version-image.oci.tar:$tag" "docker://$IMAGE:$tag"
+          done
           helm registry login "${IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
           helm push "milena-$version.tgz" "oci://${IMAGE%/*}/charts"
       - name: Publish the files

@@ -46,8 +46,13 @@ impl Built {
     /// The command of a build; its standard output is for [`Built::read`].
     pub(crate) fn command(arguments: &[&str]) -> Command {
         let mut command = cargo(arguments.iter().copied().chain([MESSAGES, "--color=never"]));
-        command.env(WRAPPER, workspace().join(".ci/compiler"));
+        Self::with_lints(&mut command);
         command
+    }
+
+    /// Lets a command of cargo compile as the gate does.
+    pub(crate) fn with_lints(command: &mut Command) -> &mut Command {
+        command.env(WRAPPER, workspace().join(".ci/compiler"))
     }
 
     /// The same with optimisation and without lints, for the tree at `root`.

@@ -72,7 +72,7 @@ pub(crate) fn install_programs(binary: &Path, dir: &Path) -> Outcome<PathBuf> {
 }
 
 /// The newest release of glibc in the output of `readelf --version-info`.
-fn newest_glibc(versions: &str) -> Option<&str> {
+pub(crate) fn newest_glibc(versions: &str) -> Option<&str> {
     let releases = versions.split_whitespace().filter_map(|word| word.strip_prefix("GLIBC_"));
     releases.max_by_key(|release| release.split('.').map(|number| number.parse::<u32>().ok()).collect::<Vec<_>>())
 }

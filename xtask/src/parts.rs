@@ -2,6 +2,7 @@
 //!
 //! A part *holds* if its last run passed, skipped nothing, and saw the files that it covers as they are now.
 
+mod laptops;
 mod record;
 mod steps;
 mod table;

@@ -6,6 +6,7 @@ pub(crate) mod dockerfile;
 mod image;
 pub(crate) mod licences;
 mod sources;
+pub(crate) mod wrappers;
 
 use std::{
     fs::{self, File},
@@ -32,6 +33,9 @@ const ARCHIVE_FILES: [(&str, &str); 3] = [
     ("xtask/packaging/server.properties", "systemd/server.properties"),
     ("xtask/packaging/milena.service", "systemd/milena.service"),
 ];
+
+/// Where the workflow puts the binary that a Mac has built. A release has packages for macOS only if it exists.
+const MACOS_BINARY: &str = "target/cross/macos/milena";
 
 /// What the command line says.
 #[derive(Args)]
@@ -89,6 +93,7 @@ pub(crate) fn run_task(options: &Options) -> Outcome<bool> {
     let mut gate = Gate::default();
     gate.section("the files of the release");
     check_workflows(&mut gate);
+    gate.check("the installed wheel and npm packages", &mut wrappers::test(&artifacts));
     gate.tests(container_tests(&binaries[0], Some(&artifacts))?.arg("--only=release/"))?;
     Ok(gate.finish(true))
 }
@@ -120,6 +125,8 @@ pub(crate) fn make(binaries: &[PathBuf; 2]) -> Outcome<PathBuf> {
     }
     image::build(&stripped, &licences, &parts, &artifacts.join(format!("milena-{VERSION}-image.oci.tar")))?;
     sources::build(&parts, &artifacts.join(format!("milena-{VERSION}-image-sources.tar")))?;
+    stripped.extend(Some(workspace().join(MACOS_BINARY)).filter(|binary| binary.exists()));
+    wrappers::build(&stripped, &licences, &parts, &artifacts)?;
 
     let mut names = fs::read_dir(&artifacts)?.map(|entry| Ok(entry?.file_name())).collect::<Outcome<Vec<_>>>()?;
     names.sort();

@@ -15,6 +15,7 @@ mod release;
 mod schema_clients;
 mod seaweedfs;
 mod tool;
+mod wrappers;
 
 use std::{
     env,

@@ -44,9 +44,16 @@ pub(crate) fn checksums() -> Outcome {
     ];
     let mut names = names.map(|end| format!("milena-{VERSION}{end}")).to_vec();
     names.extend([AMD64, ARM64].map(|[name, ..]| format!("milena_{VERSION}_{name}.deb")));
+    names.extend(["", "linux-arm64-", "linux-x64-"].map(|platform| format!("milena-broker-{platform}{VERSION}.tgz")));
+    let wheel = |cpu| format!("milena_broker-{}-py3-none-manylinux_2_17_{cpu}.whl", VERSION.replace("-dev", ".dev0"));
+    names.extend([AMD64, ARM64].map(|[_, cpu, _]| wheel(cpu)));
+    names.sort();
+
+    // Only the release workflow has a binary for macOS.
+    let linux = "grep -v -e darwin -e macosx";
     let checked: Vec<String> = names.iter().map(|name| format!("{name}: OK")).collect();
-    expect("cd \"$RELEASE\"; sha256sum --check --strict SHA256SUMS", &checked.join("\n"))?;
-    expect("ls \"$RELEASE\"", &format!("SHA256SUMS\n{}", names.join("\n")))
+    expect(&format!("cd \"$RELEASE\"; sha256sum --check --strict SHA256SUMS | {linux}"), &checked.join("\n"))?;
+    expect(&format!("LC_ALL=C ls \"$RELEASE\" | {linux}"), &format!("SHA256SUMS\n{}", names.join("\n")))
 }
 
 pub(crate) fn archives() -> Outcome {

@@ -86,7 +86,9 @@ fn build(gate: &mut Gate, architecture: Architecture) -> Outcome {
 
 pub(super) fn files_of_release(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     let binaries = setup.release.as_ref().ok_or("the part has no release")?;
-    gate.tests(&mut container_tests(&binaries[0], Some(&release::make(binaries)?))?)
+    let artifacts = release::make(binaries)?;
+    gate.check("the installed wheel and npm packages", &mut release::wrappers::test(&artifacts));
+    gate.tests(&mut container_tests(&binaries[0], Some(&artifacts))?)
 }
 
 pub(super) fn emulated(gate: &mut Gate, setup: &mut Setup) -> Outcome {

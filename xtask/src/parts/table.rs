@@ -4,14 +4,14 @@ use super::{
     Input::{Optimised, Release, Source, TestBuild},
     Part,
     Step::{Call, Run},
-    When, steps,
+    When, laptops, steps,
 };
 use crate::{
     planted, test,
     tools::Tool::{
-        Actionlint, Applications, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka, Kafka3,
-        KafkaTests, Kcat, Kerberos, Kubernetes, Librdkafka, Mdbook, Oidc, OldKafkas, Prometheus, Release as Compilers,
-        Root, SchemaClients, Seaweedfs, Shm, Telegraf, Time,
+        Actionlint, Apple, Applications, Chromium, Clients, Containers, Curl, Emulators, Faults, FranzGo, Kafka,
+        Kafka3, KafkaTests, Kcat, Kerberos, Kubernetes, Librdkafka, Mdbook, Oidc, OldKafkas, Prometheus,
+        Release as Compilers, Root, SchemaClients, Seaweedfs, Shm, Telegraf, Time, Wrappers,
     },
 };
 
@@ -171,6 +171,19 @@ pub(crate) const PARTS: &[Part] = &[
         covers: "docker broker/src broker/node/config compat-tests/src/kubernetes",
         minutes: 15,
         steps: &[Run(&["compat kubernetes --all"])],
+    },
+    Part {
+        name: "laptops",
+        when: When::Changed,
+        tools: &[Librdkafka, Wrappers, Apple],
+        input: TestBuild,
+        covers: "broker controller protocol xtask/packaging xtask/src/release/wrappers xtask/src/parts/laptops",
+        minutes: 20,
+        steps: &[
+            Call("the wheel and the npm packages", laptops::packages),
+            Call("the portable side on Linux", laptops::portable),
+            Call("the types for macOS", laptops::apple),
+        ],
     },
     Part {
         name: "kafka-tests",

@@ -56,6 +56,7 @@ fn crates(root: &Path, package: &[&str]) -> Outcome<Vec<Component>> {
     let ask = |arguments: &[&str], platform_option: &str| {
         let mut command = cargo(arguments.iter().copied());
         command.args(Architecture::ALL.map(|architecture| format!("{platform_option}={}", architecture.triple())));
+        command.arg(format!("{platform_option}=aarch64-apple-darwin"));
         // The manifest of the standard library uses unstable features.
         command.args(["--locked", "--manifest-path"]).arg(root.join("Cargo.toml")).env("RUSTC_BOOTSTRAP", "1");
         output_of(&mut command).ok_or_else(|| format!("failed: {command:?}"))

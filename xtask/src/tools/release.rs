@@ -55,6 +55,7 @@ impl Tools {
         }
         let version = rust_version()?;
         install_from_conda_forge(&self.rust_with_sources()?, &format!("rust={version} rust-src={version}"))?;
+        self.install_for_wrappers()?;
         self.install_kubernetes()
     }
 

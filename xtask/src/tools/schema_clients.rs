@@ -66,6 +66,7 @@ impl Tools {
         self.install_npm("typescript", TYPESCRIPT_VERSION)?;
         self.install_oidc_provider()?;
         self.install_testcontainers()?;
+        self.install_for_wrappers()?;
         if self.dir.join(format!("avro/avro-{AVRO_VERSION}.jar")).exists() {
             return Ok(());
         }
@@ -110,6 +111,7 @@ impl Tools {
         }
 
         self.lint_testcontainers_programs()?;
+        self.lint_wrappers()?;
         self.check_go_format()?;
         download(self.go()?.args(["vet", super::GO_COMPILER_FLAGS, "./..."]).current_dir(sources.join("go")))
     }

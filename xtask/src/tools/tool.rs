@@ -62,6 +62,10 @@ pub(crate) enum Tool {
     Mdbook,
     /// Docker, a clean Debian and Testcontainers.
     Containers,
+    /// What packs the wheel and the npm packages.
+    Wrappers,
+    /// A Rust with the standard library for macOS.
+    Apple,
     /// The compilers of a release, and qemu.
     Release,
 }
@@ -89,6 +93,7 @@ impl Tool {
             Self::Applications,
             Self::Emulators,
             Self::Containers,
+            Self::Apple,
             Self::Release,
         ];
         let of_conda_forge = [Self::Kubernetes, Self::Seaweedfs, Self::Actionlint, Self::Mdbook];
@@ -141,6 +146,7 @@ impl Tool {
             }
             Self::Chromium => vec![package(&["chromium"], || is_installed("chromium"))],
             Self::Oidc => vec![NPM],
+            Self::Wrappers | Self::Release => vec![VENV, NPM],
             Self::Kerberos => vec![
                 package(&["libsasl2-modules-gssapi-mit"], || has_file("/usr/lib", "sasl2/libgssapiv2.so")),
                 package(&["python3-gssapi"], || has_file("/usr/lib", "dist-packages/gssapi")),
@@ -156,7 +162,7 @@ impl Tool {
             | Self::CargoDeny
             | Self::Actionlint
             | Self::Mdbook
-            | Self::Release => Vec::new(),
+            | Self::Apple => Vec::new(),
         }
     }
 }
@@ -231,6 +237,8 @@ impl Tools {
             Tool::Actionlint => self.install_actionlint(),
             Tool::Mdbook => self.install_mdbook(),
             Tool::Containers => self.install_for_containers(),
+            Tool::Wrappers => self.install_for_wrappers(),
+            Tool::Apple => self.install_apple_rust(),
             Tool::Release => self.install_for_release(),
         }
     }

@@ -1,0 +1,90 @@
+"use strict";
+// Starts Milena, a Kafka-compatible broker, for a test. The packaging generates `index.d.ts` from the types here.
+
+const { spawn } = require("node:child_process");
+const { createInterface } = require("node:readline");
+
+/**
+ * @typedef {object} Options
+ * @property {number} [nodes] How many brokers; 1 by default.
+ * @property {string[]} [topics] Topics to create first, each as `name:partitions`.
+ * @property {Record<string, string | number | boolean>} [overrides] Keys of the brokers.
+ */
+
+/**
+ * One broker. Its addresses stay the same across restarts.
+ * @typedef {{id: number, address: string, schemaRegistryUrl: string, consoleUrl: string, metricsUrl: string, log: string}} Node
+ */
+
+/**
+ * @typedef {object} Cluster
+ * @property {string} bootstrapServers The addresses of all nodes, with commas between them.
+ * @property {string} schemaRegistryUrl
+ * @property {Node[]} nodes
+ * @property {(node: number) => Promise<void>} kill Kills a node with SIGKILL. The first node is 1.
+ * @property {(node: number) => Promise<void>} start Starts a killed node again, and waits until it serves.
+ * @property {(node: number) => Promise<void>} pause Freezes a node. Its connections stay open.
+ * @property {(node: number) => Promise<void>} resume Lets a paused node continue.
+ * @property {() => Promise<void>} stop Stops all nodes, and removes their data.
+ */
+
+/** @returns {string} */
+function binary() {
+  const name = `milena-broker-${process.platform}-${process.arch}`;
+  try {
+    return require.resolve(`${name}/milena`);
+  } catch (cause) {
+    throw new Error(`Install the package ${name}, which has Milena's binary for this machine`, { cause });
+  }
+}
+
+/**
+ * Starts a fresh cluster on loopback. It ends with `stop`, or with this process.
+ * @param {Options} [options]
+ * @returns {Promise<Cluster>}
+ */
+async function start({ nodes = 1, topics = [], overrides = {} } = {}) {
+  const keys = Object.entries(overrides).map(([key, value]) => `--override=${key}=${value}`);
+  const words = ["dev", "--json", `--nodes=${nodes}`, ...topics.map((topic) => `--topic=${topic}`), ...keys];
+  // In its own session, the cluster outlasts Ctrl-C and serves the teardown of the tests.
+  const launcher = spawn(binary(), words, { detached: true });
+
+  let errors = "";
+  launcher.stderr.on("data", (text) => (errors += text));
+  launcher.on("error", (error) => (errors += error.message));
+  // The response to that command reports the end of the launcher.
+  launcher.stdin.on("error", () => {});
+  const ended = new Promise((resolve) => launcher.on("close", resolve));
+  const lines = createInterface({ input: launcher.stdout })[Symbol.asyncIterator]();
+
+  const read = async () => {
+    const line = await lines.next();
+    if (line.done) {
+      await ended;
+      throw new Error(errors.trim() || "the cluster has stopped");
+    }
+    return JSON.parse(line.value, camelCase);
+  };
+  /** @type {(action: string) => (node: number) => Promise<void>} */
+  const command = (action) => async (node) => {
+    launcher.stdin.write(`${action} ${node}\n`);
+    const { error } = await read();
+    if (error) throw new Error(error);
+  };
+  const stop = async () => {
+    launcher.kill();
+    await ended;
+  };
+
+  const ready = await read();
+  return { ...ready, kill: command("kill"), start: command("start"), pause: command("pause"), resume: command("resume"), stop };
+}
+
+/** @type {(key: string, value: unknown) => unknown} */
+function camelCase(_key, value) {
+  if (value === null || typeof value !== "object" || Array.isArray(value)) return value;
+  const renamed = Object.entries(value).map(([key, it]) => [key.replace(/_(.)/g, (_, first) => first.toUpperCase()), it]);
+  return Object.fromEntries(renamed);
+}
+
+module.exports = { start };

@@ -1,0 +1,27 @@
+// The rest of the npm package. The manual shows `failover.test.mjs`.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { test } from "node:test";
+import { start } from "milena-broker";
+
+test("errors have their cause", async (t) => {
+  await assert.rejects(start({ overrides: { "num.partition": 3 } }), /did you mean num.partitions/);
+
+  const milena = await start({ nodes: 3 });
+  t.after(milena.stop);
+  assert.equal(await (await fetch(`${milena.nodes[1].schemaRegistryUrl}/subjects`)).text(), "[]");
+  await Promise.all([milena.pause(2), milena.resume(2), milena.kill(2), milena.start(2)]);
+  await assert.rejects(milena.start(2), /running already/);
+
+  await milena.stop();
+  assert.ok(!existsSync(milena.nodes[0].log));
+  await assert.rejects(milena.kill(1), /has stopped/);
+});
+
+test("both commands are installed", () => {
+  for (const command of ["milena", "milena-broker"]) {
+    assert.equal(spawnSync(`node_modules/.bin/${command}`, ["dev", "--", "sh", "-c", "exit 7"]).status, 7);
+  }
+});
