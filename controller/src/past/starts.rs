@@ -262,26 +262,27 @@ impl Starts {
         true
     }
 
-    /// Another node refuses this one, because it knows of the start `newest` of this disk.
-    pub(crate) async fn refused(self: &Arc<Self>, newest: Start) {
+    /// Another node refuses this one, because it knows of the start `newest` of this disk. Returns whether the refusal still holds.
+    pub(crate) async fn refused(self: &Arc<Self>, newest: Start) -> bool {
         {
             let mut state = self.state.lock();
             if !state.own.is_outdated_by(&newest) {
-                return;
+                return false;
             }
             if state.is_new {
                 if let Some(Err(error)) = state.catching_up.as_ref().map(|catching_up| catching_up.begin()) {
                     tracing::warn!("This node cannot note that it has to catch up, and stays refused: {error}");
-                    return;
+                    return true;
                 }
                 // The disk was emptied, as it should be, and formatted as before.
                 state.own = Start { life: newest.life.saturating_add(1), number: 1, id: random_id() };
                 state.stage = Stage::Begun;
-                return;
+                return false;
             }
             state.is_refused = true;
         }
         self.keep().await;
+        true
     }
 
     /// Another disk has taken this one's place in the quorum. Nothing is written: the next start asks again.
@@ -427,7 +428,8 @@ mod tests {
     async fn connect(caller: &Arc<Starts>, id: i32, other: &Arc<Starts>) -> bool {
         let heard = other.heard(node(id), caller.tell().await).await;
         if let Err(older) = &heard {
-            caller.refused(older.newest).await;
+            let still_holds = caller.refused(older.newest).await;
+            assert_eq!(still_holds, caller.is_refused(), "an emptied disk is not refused again");
         }
         heard.is_ok()
     }

@@ -101,8 +101,12 @@ impl Link {
                 if is_contradicted {
                     peers.history.contradict();
                 }
-                if let Some(newest) = newest {
-                    peers.starts.refused(newest).await;
+                if let Some(newest) = newest
+                    && !peers.starts.refused(newest).await
+                {
+                    // The next greeting names a later start. Until it gets through, no refusal may end this node.
+                    peers.refusals.withdraw(&format!("{host}:{port}"));
+                    return Err(not_sent(format!("the node at {host}:{port} has yet to hear that this disk is new")));
                 }
                 peers.refusals.note(&format!("{host}:{port}"), &reason);
                 return Err(not_sent(format!("the node at {host}:{port} refuses this node: {reason}")));
