@@ -30,7 +30,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::faults::OUTAGE;
 use crate::files::{self, CONTROLLER_LISTENER, CONTROLLER_PORT};
-use crate::trouble::Trouble;
+use crate::trouble::{self, Trouble};
 use crate::world::{Kind, Quorum, up_to};
 use crate::{checks, network, produce};
 
@@ -235,8 +235,10 @@ impl Operator {
     async fn give_missing_disks_up(&mut self) {
         let cluster = Arc::clone(&self.cluster);
         let waiting = || -> BTreeSet<_> {
-            let is_up =
-                |id: i32| cluster.machine(id).is_well() && cluster.image().is_some_and(|it| it.brokers.is_active(id));
+            // The accident lasts until the operator has repaired it.
+            let is_well = |id: i32| trouble::of(id).iter().all(|it| matches!(it, Trouble::Accident(_)));
+            let is_active = |id: i32| cluster.image().is_some_and(|it| it.brokers.is_active(id));
+            let is_up = |id: i32| cluster.machine(id).node().is_some() && is_well(id) && is_active(id);
             if !cluster.trouble_left().is_zero() || !(1..=cluster.world.brokers).all(is_up) {
                 return BTreeSet::new();
             }

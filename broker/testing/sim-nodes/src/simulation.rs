@@ -183,9 +183,8 @@ async fn outside(cluster: Arc<Cluster>) {
     }
     // Segments that were removed by hand may have had the last copy of their records.
     if is_strict && world.has(Kind::Scrubs) && !world.has(Kind::RemovedFiles) {
-        *LAST_PROGRESS.lock() = Some(process::now());
         AT_WORK.lock().push("scrubs");
-        checks::scrubs::until_verified(&cluster).await;
+        checks::scrubs::until_verified(&cluster, || *LAST_PROGRESS.lock() = Some(process::now())).await;
     }
 }
 

@@ -35,8 +35,9 @@ fn follows_partial_election(cluster: &Cluster, line: &str) -> bool {
     election.is_none_or(|epoch| epoch >= 0)
 }
 
-/// Waits until each partition with several replicas has been verified once more.
-pub(crate) async fn until_verified(cluster: &Cluster) {
+/// Waits until each partition with several replicas has been verified once more. A leader verifies one partition at a time,
+/// so each of them counts as progress.
+pub(crate) async fn until_verified(cluster: &Cluster, on_progress: impl Fn()) {
     let verified = || -> BTreeMap<(String, i32), Option<i64>> {
         let partitions = cluster.nodes().flat_map(|node| node.scrubber.describe().partitions);
         partitions.map(|it| ((it.topic, it.partition), it.verified_ms)).collect()
@@ -45,13 +46,20 @@ pub(crate) async fn until_verified(cluster: &Cluster) {
     let unverified = || {
         let (now, image) = (verified(), cluster.image().expect("the cluster is whole"));
         let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
-        let mut names = partitions
+        let names = partitions
             .filter(|(_, (_, it))| it.replicas.len() > 1)
             .map(|(topic, (index, _))| (topic.name.to_string(), *index));
-        names.find(|name| now.get(name).is_none_or(|time| time.is_none() || before.get(name) == Some(time)))
+        names
+            .filter(|name| now.get(name).is_none_or(|time| time.is_none() || before.get(name) == Some(time)))
+            .collect::<Vec<_>>()
     };
-    while let Some((topic, index)) = unverified() {
-        tracing::info!("{topic}-{index} is not verified yet");
+    let mut fewest = usize::MAX;
+    while let waiting @ [(topic, index), ..] = &unverified()[..] {
+        if waiting.len() < fewest {
+            fewest = waiting.len();
+            tracing::info!("{fewest} partitions are not verified yet, such as {topic}-{index}");
+            on_progress();
+        }
         sleep(PAUSE).await;
     }
 }
