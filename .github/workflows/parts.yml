@@ -59,7 +59,7 @@ jobs:
           merge-multiple: true
       - if: inputs.kinds == 'release'
         run: |
-          chmod +x target/cross/*/*/dist/milena target/cross/macos/milena
+          find target/cross -type f -name milena -exec chmod +x {} +
           echo "BINARIES=--amd64 $(echo target/cross/amd64/*/dist/milena) --arm64 $(echo target/cross/arm64/*/dist/milena)" >>"$GITHUB_ENV"
       - env:
           PART: ${{ matrix.part }}

@@ -42,8 +42,10 @@ jobs:
       contents: read
     uses: ./.github/workflows/macos.yml
 
+  # Without a binary from the Mac, the release has only the files for Linux.
   files:
     needs: [builds, macos]
+    if: ${{ !cancelled() && needs.builds.result == 'success' }}
     permissions:
       contents: read
     uses: ./.github/workflows/parts.yml
@@ -51,7 +53,7 @@ jobs:
       kinds: release
 
   files-on-macos:
-    needs: files
+    needs: [files, macos]
     runs-on: macos-14
     timeout-minutes: 30
     permissions:
@@ -68,7 +70,10 @@ jobs:
 
   # Only this job may write, and it runs no code of the repository.
   publish:
-    needs: [tests, files-on-macos]
+    needs: [tests, files, files-on-macos]
+    if: >-
+      ${{ !cancelled() && needs.tests.result == 'success' && needs.files.result == 'success'
+      && needs.files-on-macos.result != 'failure' }}
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:

@@ -229,7 +229,11 @@ pub fn run(
             let place = if background { Place::Background } else { Place::Foreground };
             let place = launched.map_or(place, Place::Launched);
             let (sources, ports) = config.sources(environment);
-            serve::run(&sources, &place, serve::Extras { ports, ..serve::Extras::default() })
+            let lacks_console = || given(&sources).is_ok_and(|keys| !keys.contains_key("console.listener"));
+            let is_closed_by_key = sources.file.is_none() && ports == Defaults::Closed && lacks_console();
+            let note = "The console is closed, because a key is set. console.listener=http://127.0.0.1:9480 opens it";
+            let notes = is_closed_by_key.then(|| note.to_owned()).into_iter().collect();
+            serve::run(&sources, &place, serve::Extras { ports, notes, ..serve::Extras::default() })
         }
     }
 }

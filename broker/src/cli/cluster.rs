@@ -37,7 +37,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 async fn serve(&Arguments { nodes, ref dir, port, schema_registry }: &Arguments) -> io::Result<ExitCode> {
     let mut signals = Signals::install()?;
-    let layout = Layout { nodes, host: "localhost", port, has_registry: schema_registry, overrides: Vec::new() };
+    let layout =
+        Layout { nodes, host: "localhost", port, has_registry: schema_registry, may_grow: true, overrides: Vec::new() };
     let run = async {
         let mut cluster = Cluster::start(&layout, Directory::kept(dir)?, std::env::vars_os().collect(), &[]).await?;
         introduce(&cluster.nodes, &layout);

@@ -13,15 +13,13 @@ use std::{
 
 pub(super) use arguments::Arguments;
 use control::Style;
-use milena_system::signals::Interrupts;
-use rustix::process::{Pid, Signal, kill_process};
+use milena_system::signals::{Interrupts, end_by_interrupt};
+use rustix::process::{Pid, Signal, getpgid, getpgrp, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
-    cluster::introduce,
     fail,
     local::{self, Cluster, Directory, Node, Port},
-    say,
     signals::Signals,
     warn,
 };
@@ -37,35 +35,32 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 async fn serve(arguments: &Arguments) -> io::Result<ExitCode> {
     let layout = arguments.layout().map_err(io::Error::other)?;
     let (interrupts, mut signals) = (Signals::watch_interrupts()?, Signals::install()?);
-    let directory = match &arguments.dir {
-        Some(dir) => Directory::kept(&std::path::absolute(dir)?)?,
-        None => Directory::temporary(&std::path::absolute(env::temp_dir())?)?,
+    let directory = if let Some(dir) = &arguments.dir {
+        Directory::kept(&std::path::absolute(dir)?)?
+    } else {
+        let parent = Some(env::temp_dir()).filter(|dir| !dir.as_os_str().is_empty());
+        Directory::temporary(&std::path::absolute(parent.unwrap_or("/tmp".into()))?)?
     };
     let variables = VARIABLES.into_iter().filter_map(|name| Some((name.into(), env::var_os(name)?))).collect();
-    let mut cluster = tokio::select! {
-        cluster = Cluster::start(&layout, directory, variables, &arguments.topics) => cluster?,
+    let start = Cluster::start(&layout, directory, variables, &arguments.topics);
+
+    let [program, words @ ..] = &arguments.command[..] else {
+        let style = if arguments.json { Style::Json } else { Style::Text };
+        return tokio::select! {
+            served = control::serve(start, &layout, style) => served.map(|()| ExitCode::SUCCESS),
+            ended = signals.next() => Ok(ExitCode::from(ended.exit_code)),
+        };
+    };
+    let cluster = tokio::select! {
+        cluster = start => cluster?,
         ended = signals.next() => return Ok(ExitCode::from(ended.exit_code)),
     };
-
-    if let [program, words @ ..] = &arguments.command[..] {
-        return run_beside(&mut cluster, program, words, signals, interrupts).await;
-    }
-    let style = if arguments.json { Style::Json } else { Style::Text };
-    if style == Style::Json {
-        say(&control::describe(&cluster).to_string());
-    } else {
-        introduce(&cluster.nodes, &layout);
-        say(&format!("Type {}. Ctrl-C stops all nodes.", control::COMMANDS));
-    }
-    tokio::select! {
-        served = control::serve(&mut cluster, style) => served.map(|()| ExitCode::SUCCESS),
-        ended = signals.next() => Ok(ExitCode::from(ended.exit_code)),
-    }
+    run_beside(cluster, program, words, signals, interrupts).await
 }
 
 /// Runs the command, and returns its exit code. A signal goes on to the command, which has its cluster until it ends.
 async fn run_beside(
-    cluster: &mut Cluster,
+    mut cluster: Cluster,
     program: &OsString,
     words: &[OsString],
     mut signals: Signals,
@@ -73,7 +68,7 @@ async fn run_beside(
 ) -> io::Result<ExitCode> {
     let mut child_ends = signal(SignalKind::child())?;
     let mut command = Command::new(program);
-    command.args(words).env("KAFKA_BOOTSTRAP_SERVERS", bootstrap_servers(cluster));
+    command.args(words).env("KAFKA_BOOTSTRAP_SERVERS", bootstrap_servers(&cluster));
     let mut child = match command.env("SCHEMA_REGISTRY_URL", url(&cluster.nodes[0], Port::Registry)).spawn() {
         Ok(child) => child,
         Err(error) => {
@@ -85,15 +80,21 @@ async fn run_beside(
 
     loop {
         if let Some(status) = child.try_wait()? {
+            drop(cluster);
+            if status.signal() == Some(Signal::INT.as_raw()) {
+                end_by_interrupt();
+            }
             return Ok(ExitCode::from(status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1) as u8));
         }
         tokio::select! {
             _ = child_ends.recv() => {}
             (node, status) = cluster.next_end() => warn_of_end(node, status),
             ended = signals.next() => {
-                // The command has got the terminal's Ctrl-C itself, and a second one would interrupt its cleanup.
-                if ended.signal != Signal::INT || !interrupts.as_ref().is_some_and(Interrupts::is_from_terminal) {
-                    _ = kill_process(Pid::from_child(&child), ended.signal);
+                // Ctrl-C reaches all processes of this group. A second signal would interrupt the command's cleanup.
+                let pid = Pid::from_child(&child);
+                let is_ctrl_c = ended.signal == Signal::INT && interrupts.as_ref().is_some_and(Interrupts::is_from_terminal);
+                if !(is_ctrl_c && getpgid(Some(pid)) == Ok(getpgrp())) {
+                    _ = kill_process(pid, ended.signal);
                 }
             }
         }

@@ -106,16 +106,22 @@ pub(super) async fn create_topics_later(node: &Node, mut waiting: Vec<CreatableT
     }
 }
 
+/// The replication factor that the topic would get.
+pub(super) fn replicas_of(node: &Node, topic: &CreatableTopic) -> usize {
+    let factor = if topic.replication_factor == -1 {
+        node.settings().default_replication_factor
+    } else {
+        topic.replication_factor
+    };
+    factor.max(0) as usize
+}
+
 /// Returns whether the topic exists now; if not, it is worth another try. The error is the controller's refusal.
 pub(super) async fn try_to_create(node: &Node, topic: &CreatableTopic) -> Result<bool, String> {
     if node.image().topics.by_name(&topic.name).is_some() {
         return Ok(true);
     }
-    let replicas = match topic.replication_factor {
-        -1 => node.settings().default_replication_factor,
-        factor => factor,
-    };
-    if replicas.max(0) as usize > node.image().brokers.alive().count() {
+    if replicas_of(node, topic) > node.image().brokers.alive().count() {
         return Ok(false);
     }
     let mut topic = topic.clone();

@@ -56,15 +56,6 @@ pub(super) fn run(sources: &Sources, place: &Place, extras: Extras) -> ExitCode 
     for note in notes.iter().chain(&extras.notes) {
         tracing::info!(target: "kafka.server.KafkaConfig", "{note}");
     }
-    if sources.file.is_none()
-        && extras.ports == Defaults::Closed
-        && !config.static_config.contains_key("console.listener")
-    {
-        tracing::info!(
-            target: "milena",
-            "The console is closed, because a key is set. console.listener=http://127.0.0.1:9480 opens it"
-        );
-    }
     descriptors::raise_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     milena_system::limit_arenas(cores);

@@ -1,5 +1,7 @@
 //! Idle partitions cost next to nothing: no descriptor, well under 2 KiB of memory. On the real disk.
 
+// It reads `/proc`.
+#![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "the test looks at its own process")]
 
 mod support;

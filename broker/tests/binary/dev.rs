@@ -182,6 +182,17 @@ fn a_given_directory_keeps_its_data_and_its_ports() {
     assert_eq!(second.ready["bootstrap_servers"], servers);
     assert_eq!(second.tool("get-offsets --topic orders"), "orders:0:1\n");
     second.stop();
+
+    let grown = run(&mut dev(dir.path(), &format!("{words} --nodes 3 -- true")));
+    assert!(grown.code == Some(1) && grown.stderr.contains("is 1. Keep it"), "{grown:?}");
+}
+
+#[test]
+fn an_authorizer_without_logins_needs_the_console_and_the_registry_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let words = "--override authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
+                 --override super.users=User:ANONYMOUS --override console.listener= --override schema.registry.listener=";
+    assert_eq!(run(&mut dev(dir.path(), &format!("{words} --topic orders -- true"))).code, Some(0));
 }
 
 #[test]
@@ -210,6 +221,7 @@ fn a_wrong_option_or_topic_fails_with_its_cause() {
         ("--topic a:1:3", "needs --nodes 3"),
         ("--topic a:0", "the topic a cannot be created: Number of partitions"),
         ("--nodes 3 --topic a:1:1:compacted", "cleanup.policy"),
+        ("--topic a --override default.replication.factor=3", "needs 3 nodes"),
         ("--override num.partition=3", "did you mean num.partitions?"),
         ("--nodes 3 --override num.partitions=many", "Invalid value many for configuration num.partitions"),
         ("--override listeners=PLAINTEXT://:9092", "chooses the addresses"),

@@ -39,7 +39,7 @@ function binary() {
 }
 
 /**
- * Starts a fresh cluster on loopback. It ends with `stop`, or with this process.
+ * Starts a fresh cluster on loopback. Call `stop`, or Node keeps waiting. It also ends if this process exits or is killed.
  * @param {Options} [options]
  * @returns {Promise<Cluster>}
  */

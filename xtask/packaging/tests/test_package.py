@@ -2,6 +2,7 @@
 
 import os
 import pty
+import signal
 import subprocess
 import urllib.request
 from pathlib import Path
@@ -46,10 +47,12 @@ print("pending:", len(signal.sigpending()))
 """
 
 
-def test_ctrl_c_reaches_the_command_once_while_its_cluster_runs() -> None:
+@pytest.mark.parametrize("first", ["", "import os; os.setpgid(0, 0)"], ids=["same group", "own group"])
+def test_ctrl_c_reaches_the_command_once_while_its_cluster_runs(first: str) -> None:
     pid, terminal = pty.fork()
     if pid == 0:
-        os.execvp("milena", ["milena", "dev", "--topic", "orders", "--", "python", "-c", COUNT_INTERRUPTS])
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        os.execvp("milena", ["milena", "dev", "--topic", "orders", "--", "python", "-c", first + COUNT_INTERRUPTS])
 
     with open(terminal, "rb", buffering=0) as screen:
         assert screen.readline() == b"waiting\r\n"
@@ -57,3 +60,8 @@ def test_ctrl_c_reaches_the_command_once_while_its_cluster_runs() -> None:
         assert screen.readline().endswith(b"orders\r\n")
         assert screen.readline() == b"pending: 0\r\n"
         assert os.waitpid(pid, 0)[1] == 0
+
+
+def test_an_interrupted_command_ends_the_launcher_by_the_same_signal() -> None:
+    script = "import os, signal; signal.signal(signal.SIGINT, signal.SIG_DFL); os.kill(os.getpid(), signal.SIGINT)"
+    assert subprocess.run(["milena", "dev", "--", "python", "-c", script], check=False).returncode == -signal.SIGINT

@@ -31,10 +31,14 @@ pub(super) fn packages(gate: &mut Gate, setup: &mut Setup) -> Outcome {
 
 /// Runs the tests of storage, of the network and of three nodes with the portable side.
 pub(super) fn portable(gate: &mut Gate, _: &mut Setup) -> Outcome {
-    let mut crates = cargo(["test", "--features=milena-net/portable,milena-storage/portable,milena-system/portable"]);
+    let mut crates = cargo([
+        "test",
+        "--no-fail-fast",
+        "--features=milena-net/portable,milena-storage/portable,milena-system/portable",
+    ]);
     gate.tests(Built::with_lints(crates.args(PORTABLE)))?;
     let mut nodes = cargo(["test", "--workspace", "--features=milena/portable", "--test=binary"]);
-    gate.tests(Built::with_lints(nodes.args(["--", "--test-threads=4", "replication::", "dev::"])))
+    gate.tests(Built::with_lints(nodes.args(["--", "--test-threads=8", "replication::", "dev::"])))
 }
 
 /// Type-checks the program for macOS on arm64, and the tests that the workflow runs there.

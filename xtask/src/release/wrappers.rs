@@ -24,7 +24,7 @@ const MACH_O: [u8; 8] = [0xcf, 0xfa, 0xed, 0xfe, 0x0c, 0, 0, 1];
 /// The values of Node's `process.platform` and `process.arch` that have a package.
 const NODE_PLATFORMS: [(&str, &str); 3] = [("linux", "x64"), ("linux", "arm64"), ("darwin", "arm64")];
 
-const ENTRY_POINTS: &str = "[console_scripts]\nmilena = milena_broker:main\nmilena-broker = milena_broker:main\n\n\
+const ENTRY_POINTS: &str = "[console_scripts]\nmilena = milena_broker.__main__:main\nmilena-broker = milena_broker.__main__:main\n\n\
                             [pytest11]\nmilena = milena_broker.pytest_plugin\n";
 
 /// Writes a wheel and an npm package for each binary, and the npm package with `start`. `parts` is for temporary files.
@@ -86,7 +86,7 @@ fn wheel(binary: &Path, tag: &str, licences: &Path, parts: &Path, artifacts: &Pa
     let (dir, version) = (empty_dir(parts.join("wheel"))?, VERSION.replace("-dev", ".dev0"));
     let (package, info) = (dir.join("milena_broker"), dir.join(format!("milena_broker-{version}.dist-info")));
     fs::create_dir(&package)?;
-    for name in ["__init__.py", "pytest_plugin.py", "py.typed"] {
+    for name in ["__init__.py", "__main__.py", "pytest_plugin.py", "py.typed"] {
         copy(&workspace().join("xtask/packaging/python/milena_broker").join(name), &package)?;
     }
     copy(binary, &package.join("milena"))?;

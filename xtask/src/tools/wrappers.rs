@@ -42,6 +42,7 @@ impl Tools {
         for dir in [&node, &package] {
             fs::copy(workspace().join("xtask/packaging/npm/index.js"), dir.join("index.js"))?;
         }
+        fs::write(package.join("package.json"), r#"{"main": "index.js"}"#)?;
         run(self.tsc().args(["--declaration", "--emitDeclarationOnly", "index.js", "--outDir"]).arg(&package))?;
         Ok(package)
     }

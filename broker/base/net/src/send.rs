@@ -317,7 +317,8 @@ mod tests {
 
     #[tokio::test]
     async fn large_ranges_are_sent_by_the_kernel_and_small_ones_with_their_neighbours() {
-        assert_eq!(sent(3 << 20, |file| file.try_clone().ok()).await.1, (8, 3 << 20));
+        let by_kernel = if cfg!(all(target_os = "linux", not(feature = "portable"))) { 3 << 20 } else { 0 };
+        assert_eq!(sent(3 << 20, |file| file.try_clone().ok()).await.1, (8 + (3 << 20) - by_kernel, by_kernel));
         assert_eq!(sent(100, |file| file.try_clone().ok()).await.1, (108, 0));
         assert_eq!(sent(1 << 20, |_| None).await.1, (8 + (1 << 20), 0));
     }

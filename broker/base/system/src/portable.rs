@@ -28,9 +28,10 @@ pub fn lower_priority_of_thread() {}
 /// Does nothing. The child must watch a pipe; a stopped one gets SIGHUP and SIGCONT when its process group is orphaned.
 pub fn end_with_parent() {}
 
-pub(crate) fn is_from_terminal(signal: &libc::siginfo_t) -> bool {
-    // SAFETY: the kernel sets the sender of every SIGINT.
-    unsafe { signal.si_pid() == 0 }
+/// macOS does not tell that. So every signal counts while this process is in the terminal's foreground.
+pub(crate) fn is_from_terminal(_: &libc::siginfo_t) -> bool {
+    // SAFETY: both calls take no pointer, and may run in a signal handler.
+    (0..=2).any(|descriptor| unsafe { libc::tcgetpgrp(descriptor) == libc::getpgrp() })
 }
 
 /// Always false, because the number of threads is unknown.

@@ -25,6 +25,15 @@ pub fn fail_reads_in_background() {
     unsafe { libc::signal(libc::SIGTTIN, libc::SIG_IGN) };
 }
 
+/// Ends this process as an uncaught SIGINT does. A shell leaves a loop only after such an end.
+pub fn end_by_interrupt() {
+    // SAFETY: no handler is involved.
+    unsafe {
+        libc::signal(libc::SIGINT, libc::SIG_DFL);
+        libc::raise(libc::SIGINT);
+    }
+}
+
 /// Tells where each SIGINT comes from. A terminal sends Ctrl-C to the whole job, and `kill` usually to one process.
 #[derive(Debug)]
 pub struct Interrupts(());
@@ -34,7 +43,7 @@ impl Interrupts {
     pub fn watch() -> io::Result<Self> {
         let note =
             |info: &libc::siginfo_t| IS_FROM_TERMINAL.store(crate::platform::is_from_terminal(info), Ordering::SeqCst);
-        // SAFETY: the handler only reads its argument and stores an atomic value.
+        // SAFETY: the handler stores an atomic value, and makes only calls that are allowed there.
         unsafe { signal_hook_registry::register_sigaction(libc::SIGINT, note) }.map(|_| Self(()))
     }
 

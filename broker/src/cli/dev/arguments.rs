@@ -62,15 +62,22 @@ impl Arguments {
                 return Err(format!("--topic {entry}: that topic is named twice"));
             }
         }
-        for (key, _) in &self.overrides {
-            check_key(key).map_err(|reason| format!("--override {key}: {reason}"))?;
+        for (key, value) in &self.overrides {
+            check_key(key, value).map_err(|reason| format!("--override {key}: {reason}"))?;
         }
 
         let of_groups = |kind| KEYS_OF_GROUPS.map(|(key, value)| (format!("group.{kind}.{key}"), value.to_owned()));
         let mut overrides = KEYS.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
         overrides.extend(["consumer", "share", "streams"].into_iter().flat_map(of_groups));
         overrides.extend(self.overrides.iter().cloned());
-        Ok(Layout { nodes: self.nodes, host: super::HOST, port: self.port, has_registry: true, overrides })
+        Ok(Layout {
+            nodes: self.nodes,
+            host: super::HOST,
+            port: self.port,
+            has_registry: true,
+            may_grow: false,
+            overrides,
+        })
     }
 
     /// Returns the topic's name. The controller checks the rest.
@@ -84,8 +91,9 @@ impl Arguments {
     }
 }
 
-fn check_key(key: &str) -> Result<(), String> {
-    if is_chosen_by_launcher(key) {
+fn check_key(key: &str, value: &str) -> Result<(), String> {
+    let closes_port = value.is_empty() && key.ends_with(".listener");
+    if is_chosen_by_launcher(key) && !closes_port {
         return Err("milena dev chooses the addresses and directories itself; see --nodes, --port and --dir".to_owned());
     }
     if is_known_key(key) {

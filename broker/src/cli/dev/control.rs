@@ -1,17 +1,31 @@
 //! The lines that `milena dev` exchanges with a fixture or a person. Each command gets one response, when it is done.
 
-use std::io::{self, BufRead as _};
+use std::{
+    future::pending,
+    io::{self, BufRead as _},
+    time::Duration,
+};
 
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::sleep,
+};
 
 use super::{address, bootstrap_servers, url, warn_of_end};
 use crate::cli::{
-    local::{Action, Cluster, Node, Port},
+    cluster::introduce,
+    local::{Action, Cluster, Layout, Node, Port},
     say,
 };
 
-pub(super) const COMMANDS: &str = "kill N, start N, pause N or resume N";
+const COMMANDS: &str = "kill N, start N, pause N or resume N";
+/// Maximum lines that are read ahead.
+const LINES_MAX: usize = 100;
+/// How long the start and the commands that were read may take after a fixture's input has ended.
+const GRACE: Duration = Duration::from_secs(10);
+/// How often a background job tries to read its terminal.
+const READ_AGAIN: Duration = Duration::from_millis(200);
 
 /// Who reads the responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +37,7 @@ pub(super) enum Style {
 }
 
 /// The line that says that the cluster is ready.
-pub(super) fn describe(cluster: &Cluster) -> Value {
+fn describe(cluster: &Cluster) -> Value {
     json!({
         "bootstrap_servers": bootstrap_servers(cluster),
         "schema_registry_url": url(&cluster.nodes[0], Port::Registry),
@@ -44,21 +58,48 @@ fn describe_node(node: &Node) -> Value {
     })
 }
 
-/// Carries out the commands of standard input. Returns at its end, for a fixture.
-pub(super) async fn serve(cluster: &mut Cluster, style: Style) -> io::Result<()> {
-    let mut lines = read_lines(style)?;
+/// Starts the cluster, and carries out the commands of standard input. Returns at its end, for a fixture.
+pub(super) async fn serve(
+    start: impl Future<Output = io::Result<Cluster>>,
+    layout: &Layout,
+    style: Style,
+) -> io::Result<()> {
+    let (lines, input_ends) = read_lines(style)?;
+    let run = async {
+        let mut cluster = start.await?;
+        if style == Style::Json {
+            say(&describe(&cluster).to_string());
+        } else {
+            introduce(&cluster.nodes, layout);
+            say(&format!("Type {COMMANDS}. Ctrl-C stops all nodes."));
+        }
+        obey(&mut cluster, lines, style).await;
+        Ok(())
+    };
+    let is_abandoned = async {
+        _ = input_ends.await;
+        if style == Style::Json { sleep(GRACE).await } else { pending().await }
+    };
+    tokio::select! {
+        served = run => served,
+        () = is_abandoned => Err(io::Error::other("its standard input has ended")),
+    }
+}
+
+async fn obey(cluster: &mut Cluster, mut lines: mpsc::Receiver<String>, style: Style) {
     loop {
         let line = tokio::select! {
-            line = lines.recv() => line,
+            line = lines.recv(), if style == Style::Json || !(lines.is_closed() && lines.is_empty()) => line,
             (node, status) = cluster.next_end() => {
                 warn_of_end(node, status);
                 continue;
             }
         };
-        let Some(line) = line else { return Ok(()) };
-        if line.trim().is_empty() {
-            continue;
-        }
+        let line = match line {
+            None if style == Style::Json => return,
+            Some(line) if !line.trim().is_empty() => line,
+            _ => continue,
+        };
 
         let done = match parse(&line) {
             Some((action, id)) => cluster.act(action, id).await.map_err(|error| error.to_string()),
@@ -73,20 +114,23 @@ pub(super) async fn serve(cluster: &mut Cluster, style: Style) -> io::Result<()>
     }
 }
 
-/// Reads on a separate thread, because a read from a terminal cannot be cancelled.
-fn read_lines(style: Style) -> io::Result<mpsc::Receiver<String>> {
-    let (sender, lines) = mpsc::channel(1);
+/// Reads on a separate thread, because a read from a terminal cannot be cancelled. Both channels close when the input ends.
+fn read_lines(style: Style) -> io::Result<(mpsc::Receiver<String>, oneshot::Receiver<()>)> {
+    let ((sender, lines), (is_reading, input_ends)) = (mpsc::channel(LINES_MAX), oneshot::channel());
     if style == Style::Text {
         milena_system::signals::fail_reads_in_background();
-        // The channel stays open when the input ends.
-        std::mem::forget(sender.clone());
     }
     std::thread::Builder::new().spawn(move || {
-        for line in io::stdin().lock().split(b'\n').map_while(Result::ok) {
-            _ = sender.blocking_send(String::from_utf8_lossy(&line).into_owned());
+        for line in io::stdin().lock().split(b'\n') {
+            match line {
+                Ok(line) => _ = sender.blocking_send(String::from_utf8_lossy(&line).into_owned()),
+                Err(_) if style == Style::Text => std::thread::sleep(READ_AGAIN),
+                Err(_) => break,
+            }
         }
+        drop(is_reading);
     })?;
-    Ok(lines)
+    Ok((lines, input_ends))
 }
 
 fn parse(line: &str) -> Option<(Action, u16)> {

@@ -45,6 +45,10 @@ impl Launched {
         let topics: Vec<_> = self.topics.iter().filter_map(|entry| provision::topic(entry)).collect();
         for topic in &topics {
             let refused = |reason| format!("the topic {} cannot be created: {reason}", topic.name.0);
+            let replicas = provision::replicas_of(node, topic);
+            if replicas > self.brokers {
+                return Err(refused(format!("its replication factor needs {replicas} nodes")));
+            }
             while !provision::try_to_create(node, topic).await.map_err(refused)? {
                 sleep(LOOK_EVERY).await;
             }

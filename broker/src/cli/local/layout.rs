@@ -38,6 +38,8 @@ pub(in crate::cli) struct Layout {
     /// The port of the first broker. The others get the next ones.
     pub(in crate::cli) port: Option<u16>,
     pub(in crate::cli) has_registry: bool,
+    /// Whether a directory may get more nodes than it has. They become no voters.
+    pub(in crate::cli) may_grow: bool,
     /// Further keys of every node. Later ones win.
     pub(in crate::cli) overrides: Vec<(String, String)>,
 }
@@ -59,13 +61,19 @@ impl Layout {
     /// Writes the file of each node, and returns their ports in the order of [`Port`].
     pub(super) fn write(&self, dir: &Path) -> io::Result<Vec<Vec<Reservation>>> {
         let data_of = |id: u16| std::path::absolute(dir.join(format!("node-{id}")));
-        if data_of(1)?.to_string_lossy().contains(',') {
-            return Err(io::Error::other(format!("log.dirs cannot name {}, because it has a comma", dir.display())));
+        if data_of(1)?.to_str().is_none_or(|path| path.contains(',')) {
+            return Err(io::Error::other(format!(
+                "log.dirs cannot name {}: it has a comma, or is not UTF-8",
+                dir.display()
+            )));
         }
-        // The other nodes would wait for the votes of the missing ones.
-        if let Some(last) = (self.nodes + 1..=9).rfind(|id| data_of(*id).is_ok_and(|data| data.exists())) {
+        // Fewer nodes would wait for the votes of the missing ones.
+        let known = (1..=9).rfind(|id| data_of(*id).is_ok_and(|data| data.exists()));
+        if let Some(known) = known.filter(|known| *known > self.nodes || (*known < self.nodes && !self.may_grow)) {
             let dir = dir.display();
-            return Err(io::Error::other(format!("{dir} has {last} nodes. Start all, or choose another --dir")));
+            return Err(io::Error::other(format!(
+                "the number of nodes in {dir} is {known}. Keep it, or choose another --dir"
+            )));
         }
 
         let ports = self.reserve_ports(dir)?;
@@ -151,7 +159,8 @@ mod tests {
     use super::*;
 
     fn ports(dir: &Path, nodes: u16, port: Option<u16>) -> Result<Vec<Vec<u16>>, String> {
-        let layout = Layout { nodes, host: "localhost", port, has_registry: true, overrides: Vec::new() };
+        let layout =
+            Layout { nodes, host: "localhost", port, has_registry: true, may_grow: true, overrides: Vec::new() };
         let reserved = layout.write(dir).map_err(|error| error.to_string())?;
         Ok(reserved.iter().map(|node| node.iter().map(Reservation::port).collect()).collect())
     }
@@ -178,7 +187,7 @@ mod tests {
     fn fewer_nodes_than_the_directory_has_are_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("node-3")).unwrap();
-        assert!(ports(dir.path(), 1, None).unwrap_err().contains("has 3 nodes"));
+        assert!(ports(dir.path(), 1, None).unwrap_err().contains("is 3. Keep it"));
         assert!(!file_of(dir.path(), 1).exists());
     }
 }

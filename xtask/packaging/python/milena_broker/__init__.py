@@ -1,13 +1,11 @@
 """Starts Milena, a Kafka-compatible broker, for a test."""
 
 import json
-import os
 import subprocess
-import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 BINARY = Path(__file__).with_name("milena")
 
@@ -34,7 +32,7 @@ class Cluster:
     A topic is written as `name:partitions`. `overrides` are keys of the brokers.
     """
 
-    def __init__(self, *, nodes: int = 1, topics: Iterable[str] = (), overrides: Mapping[str, object] = {}) -> None:
+    def __init__(self, *, nodes: int = 1, topics: Iterable[str] = (), overrides: Mapping[str, "str | int"] = {}) -> None:
         command = [str(BINARY), "dev", "--json", f"--nodes={nodes}"]
         command += [f"--topic={topic}" for topic in ([topics] if isinstance(topics, str) else topics)]
         command += [f"--override={key}={value}" for key, value in overrides.items()]
@@ -43,7 +41,12 @@ class Cluster:
         self._launcher = subprocess.Popen(
             command, stdin=pipe, stdout=pipe, stderr=pipe, encoding="utf-8", start_new_session=True
         )
-        ready = self._read()
+        self._unread = 0
+        try:
+            ready = self._read()
+        except BaseException:
+            self.stop()
+            raise
         self.bootstrap_servers: str = ready["bootstrap_servers"]
         self.schema_registry_url: str = ready["schema_registry_url"]
         self.nodes = [Node(*(node[field.name] for field in fields(Node))) for node in ready["nodes"]]
@@ -81,7 +84,12 @@ class Cluster:
         if self._launcher.poll() is not None:
             raise MilenaError("the cluster has stopped")
         print(command, file=self._launcher.stdin, flush=True)
-        if error := self._read().get("error"):
+        # An exception, such as a test's timeout, may have interrupted an earlier call.
+        self._unread += 1
+        while self._unread:
+            error = self._read().get("error")
+            self._unread -= 1
+        if error:
             raise MilenaError(error)
 
     def _read(self) -> Any:
@@ -89,8 +97,3 @@ class Cluster:
         if line := self._launcher.stdout.readline():
             return json.loads(line)
         raise MilenaError(self._launcher.communicate()[1].strip() or "the cluster has stopped")
-
-
-def main() -> NoReturn:
-    """The commands `milena` and `milena-broker`."""
-    os.execv(BINARY, ["milena", *sys.argv[1:]])
