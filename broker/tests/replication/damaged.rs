@@ -62,6 +62,8 @@ fn with_damage(mut cluster: Cluster, replicas: &[i32], before_the_damage: impl F
     cluster
 }
 
+/// The portable side checks every read.
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn a_consumer_gets_a_damaged_batch_only_while_reads_are_unverified() {
     const KEY: &str = "unverified.device.reads.enable";

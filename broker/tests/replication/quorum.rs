@@ -190,7 +190,7 @@ fn nodes_of_format_version_5_keep_their_votes_and_their_records() {
     cluster.start(1);
     cluster.until_in_sync(&[1, 2, 3]);
     assert_eq!(cluster.produce("11"), 10);
-    assert!(cluster.read_all().into_values().eq((1..=11).map(|value: i32| value.to_string())));
+    assert_eq!(cluster.read_all(), (0..11).map(|offset| (offset, (offset + 1).to_string())).collect());
 
     cluster.until_run("features upgrade --feature milena.version=6");
     cluster.make_voters_changeable();

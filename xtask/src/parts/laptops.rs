@@ -14,6 +14,8 @@ use crate::{
 const APPLE: &str = "aarch64-apple-darwin";
 /// The crates that have a portable side.
 const PORTABLE: [&str; 3] = ["--package=milena-net", "--package=milena-storage", "--package=milena-system"];
+/// Other parts run them.
+const LONG_TESTS: [&str; 2] = ["a_repair_waits_for_disk_space", "many_clusters_start_at_once"];
 /// The `links` of the crates that compile C. A type check needs none of it, and there is no C compiler for Apple's target.
 const C_LIBRARIES: [&str; 3] = ["lz4", "ring_core_0_17_14_", "zstd"];
 
@@ -38,7 +40,8 @@ pub(super) fn portable(gate: &mut Gate, _: &mut Setup) -> Outcome {
     ]);
     gate.tests(Built::with_lints(crates.args(PORTABLE)))?;
     let mut nodes = cargo(["test", "--workspace", "--features=milena/portable", "--test=binary"]);
-    gate.tests(Built::with_lints(nodes.args(["--", "--test-threads=8", "replication::", "dev::"])))
+    nodes.args(["--", "--test-threads=8", "replication::", "dev::"]);
+    gate.tests(Built::with_lints(nodes.args(LONG_TESTS.map(|name| format!("--skip={name}")))))
 }
 
 /// Type-checks the program for macOS on arm64, and the tests that the workflow runs there.

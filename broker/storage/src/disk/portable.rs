@@ -33,9 +33,9 @@ pub fn make_resident(_: BorrowedFd<'_>, _position: u64, _len: usize) -> bool {
     false
 }
 
-/// Refuses, so that the caller reads through the page cache.
-pub(super) fn open_direct(_: &Path) -> io::Result<File> {
-    Err(io::ErrorKind::InvalidInput.into())
+/// Reads through the page cache. The scrubber opens a file by its name to see that it still has one.
+pub(super) fn open_direct(path: &Path) -> io::Result<File> {
+    File::open(path)
 }
 
 pub(super) fn open_cached(_: &Path, _: Open) -> Option<File> {
