@@ -44,11 +44,10 @@ impl Cluster {
                 return Some(Ok(found));
             }
             for batch in batches(&bytes).map(Result::unwrap) {
-                let values =
-                    records(batch.record_bytes(), batch.header().records_count).flatten().filter_map(|it| it.value);
-                found.extend(
-                    values.map(|value| (batch.header().base_offset, String::from_utf8_lossy(value).into_owned())),
-                );
+                for record in records(batch.record_bytes(), batch.header().records_count).flatten() {
+                    let offset = batch.header().base_offset + i64::from(record.offset_delta);
+                    found.extend(record.value.map(|value| (offset, String::from_utf8_lossy(value).into_owned())));
+                }
                 next = batch.header().next_offset();
             }
         }
