@@ -33,6 +33,8 @@ pub(crate) struct History {
     pub(crate) after_gaps: Vec<Batch>,
     /// The batches that a fault has left on only one machine.
     pub(crate) last_copies: Vec<Batch>,
+    /// The transaction markers that a fault has taken from the last log that had them.
+    pub(crate) lost_markers: Vec<Batch>,
     /// How often a fault has taken something from a disk.
     pub(crate) damages: usize,
     /// The metadata may be older than the store, so that nobody can tell which batches are tiered.

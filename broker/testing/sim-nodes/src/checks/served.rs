@@ -1,5 +1,5 @@
 //! Once all accidents are mended, every partition with a log has a leader, and consumers get every acknowledged batch that a
-//! copy has kept, unless it rightly lies aside. No transaction stays open.
+//! copy has kept, unless it rightly lies aside. No transaction stays open, unless a fault has taken its marker.
 
 use milena_protocol::record_batch::batches;
 use tokio::time::sleep;
@@ -32,7 +32,9 @@ pub(crate) async fn check(cluster: &Cluster) {
                 (offset, waited_since) = (header.next_offset(), process::now());
             }
             let first = missing.iter().filter(|it| it.partition == partition).min();
-            if first.is_none() && row.last_stable_offset == row.high_watermark {
+            let may_end_it = |marker: &Batch| marker.partition == partition && marker.offset > row.last_stable_offset;
+            let lacks_marker = row.error_code == 0 && cluster.history.lock().lost_markers.iter().any(may_end_it);
+            if first.is_none() && (row.last_stable_offset == row.high_watermark || lacks_marker) {
                 break;
             }
             let is_late = process::now() > waited_since + cluster.world.patience();

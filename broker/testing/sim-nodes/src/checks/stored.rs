@@ -44,14 +44,16 @@ pub(crate) fn check(cluster: &Cluster) {
 /// Lets `damage` take records from a disk.
 pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
     check(cluster);
-    let quarantined = in_no_log(cluster);
+    let (quarantined, markers_before) = (in_no_log(cluster), markers(cluster));
     damage();
     // A batch that the damage has taken from its last log is lost, even if an earlier recovery has quarantined a copy.
     let mut missing = in_no_log(cluster);
     missing.retain(|batch| !quarantined.contains(batch) || !rightly_lies_aside(cluster, batch));
     let after_gaps = only_after_gaps(cluster);
     let last_copies = if cluster.world.crashes == Crashes::Unsynced { last_copies(cluster) } else { Vec::new() };
+    let markers_left = markers(cluster);
     let mut history = cluster.history.lock();
+    history.lost_markers.extend(markers_before.into_iter().filter(|marker| !markers_left.contains(marker)));
     history.last_copies.extend(last_copies);
     history.after_gaps.extend(after_gaps);
     history.batches.retain(|batch| !missing.contains(batch));
@@ -100,6 +102,19 @@ fn only_after_gaps(cluster: &Cluster) -> Vec<Batch> {
     }
     after.retain(|batch| !before.contains(batch));
     after
+}
+
+/// The transaction markers in the logs of all machines.
+fn markers(cluster: &Cluster) -> Vec<Batch> {
+    let mut found = Vec::new();
+    for machine in &cluster.machines {
+        for partition in 0..PARTITIONS {
+            let markers =
+                headers(&machine.disk(), TOPIC, partition).into_iter().filter(|it| it.attributes.is_control());
+            found.extend(markers.map(|header| batch(partition, &header)));
+        }
+    }
+    found
 }
 
 /// The batches that only one machine has.

@@ -75,7 +75,12 @@ impl Operator {
         volume::remove(&disk, path);
         drop(down);
 
-        while has_index(path) && disk.bytes(path).is_none() {
+        // Once retention has passed the segment, nothing is missing, and its index stays until the next startup.
+        let is_retained = || {
+            let segments = files::segments(&disk, transactions::TOPIC, index);
+            segments.first().is_some_and(|(_, first)| first.file_name() < path.file_name())
+        };
+        while has_index(path) && disk.bytes(path).is_none() && is_retained() {
             sleep(LOOK_AGAIN).await;
         }
     }
