@@ -233,7 +233,7 @@ pub fn run(
             let is_closed_by_key = sources.file.is_none() && ports == Defaults::Closed && lacks_console();
             let note = "The console is closed, because a key is set. console.listener=http://127.0.0.1:9480 opens it";
             let notes = is_closed_by_key.then(|| note.to_owned()).into_iter().collect();
-            serve::run(&sources, &place, serve::Extras { ports, notes, ..serve::Extras::default() })
+            serve::run(&sources, &place, serve::Extras { notes, ports, ..serve::Extras::default() })
         }
     }
 }

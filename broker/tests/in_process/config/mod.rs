@@ -350,14 +350,14 @@ fn cve_2026_82266_without_any_configuration_the_shipped_values_hold_on_loopback(
 }
 
 #[test]
-fn the_first_rebalance_waits_as_in_kafka_unless_nothing_is_configured() {
+fn the_first_rebalance_waits_as_in_kafka_unless_there_is_no_file() {
     let delay_ms = |environment, overrides| {
         load(&sources(environment, overrides)).unwrap().config.settings.groups.group_initial_rebalance_delay_ms
     };
     assert_eq!(delay_ms("", ""), 0);
     assert_eq!(delay_ms("KAFKA_HEAP_OPTS=-Xmx1g | CLUSTER_ID=abc", "num.partitions=3"), 0);
     assert_eq!(delay_ms("", "group.initial.rebalance.delay.ms=7"), 7);
-    assert_eq!(delay_ms("KAFKA_LISTENERS=PLAINTEXT://:9092", ""), 3000);
+    assert_eq!(delay_ms("KAFKA_LISTENERS=PLAINTEXT://:9092", ""), 0);
     assert_eq!(delay_ms("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=5", ""), 5);
     let file = with_file(COMPLETE, "").unwrap().config;
     assert_eq!(file.settings.groups.group_initial_rebalance_delay_ms, 3000);
