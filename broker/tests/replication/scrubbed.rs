@@ -126,6 +126,10 @@ fn verify_heals_a_leader_and_a_follower_while_both_serve() {
     assert!(code == 0 && said.matches("t-0 repaired: ").count() == 2 && said.ends_with(ALL_EQUAL), "{said}");
     assert!(cluster.first_bytes(1) == sound && cluster.first_bytes(2) == sound);
     assert_eq!(cluster.lying_in(1, ".damaged").len(), 1);
+    let mut print = support::milena();
+    print.args(["storage", "aside", "--config"]).arg(cluster.properties_file(1)).arg("--print");
+    let printed = print.arg(cluster.log_dir(1).join(&cluster.lying_in(1, ".damaged")[0])).output().unwrap();
+    assert!(!printed.status.success() && printed.stderr.ends_with(b"has no records that can be read\n"), "{printed:?}");
     assert!([1, 2].iter().all(|id| !cluster.log(*id).contains("Shrinking ISR")));
     cluster.has_all_values();
     assert_eq!(cluster.produce("fourth"), 3);

@@ -9,7 +9,7 @@ use milena_storage::{OsDisk, Reason, removal};
 use milena_tools::{Destination, Export};
 
 use super::load_file;
-use crate::cli::{fail, say, tools};
+use crate::cli::{fail, say, tools, warn};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("destination").args(["to_file", "to_topic"]).requires("export")))]
@@ -69,6 +69,9 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
 
     if let Some(path) = print {
         let files: Vec<_> = entry(&all, path)?.segments.iter().map(|file| file.to_string_lossy()).collect();
+        if files.is_empty() {
+            return Err(has_no_records(path));
+        }
         return Ok(tools::run("dump-log", &["--print-data-log".to_owned(), "--files".to_owned(), files.join(",")]));
     }
     if !arguments.export.is_empty() {
@@ -105,6 +108,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
 
 fn export(arguments: &Arguments, all: &[Aside]) -> Result<ExitCode, String> {
     let wanted = arguments.export.iter().map(|path| entry(all, path)).collect::<Result<Vec<_>, _>>()?;
+    wanted.iter().filter(|found| found.segments.is_empty()).for_each(|found| warn(&has_no_records(&found.path)));
     let destination = match (arguments.to_topic.clone(), arguments.bootstrap_server.clone()) {
         (Some(name), Some(bootstrap_server)) => {
             Destination::Topic { name, bootstrap_server, command_config: arguments.command_config.clone() }
@@ -117,6 +121,10 @@ fn export(arguments: &Arguments, all: &[Aside]) -> Result<ExitCode, String> {
         from_offset: arguments.from_offset,
         takes_open_transactions: arguments.open_transactions,
     }))
+}
+
+fn has_no_records(path: &Path) -> String {
+    format!("{} has no records that can be read", path.display())
 }
 
 fn entry<'a>(all: &'a [Aside], path: &Path) -> Result<&'a Aside, String> {

@@ -181,9 +181,12 @@ impl Scrubber {
 
         let Mended { offsets, copied_bytes, aside_bytes } = mending.lock().mended().clone();
         self.host().change_findings(target.place, |it| it.integrity.corrupt.retain(|base, _| !offsets.contains(base)));
+        let replaced = match aside_bytes {
+            0 => String::new(),
+            _ => format!(" milena storage aside lists the {aside_bytes} bytes that it has replaced."),
+        };
         let sentence = format!(
-            "Broker {} has mended the offsets {} to {} of {}, with {copied_bytes} bytes of other replicas. \
-             milena storage aside lists the {aside_bytes} bytes that it has replaced.",
+            "Broker {} has mended the offsets {} to {} of {}, with {copied_bytes} bytes of other replicas.{replaced}",
             self.node.id,
             offsets.start,
             offsets.end - 1,
