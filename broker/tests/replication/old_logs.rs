@@ -70,7 +70,7 @@ fn an_unverified_old_log_waits_and_the_doctor_shows_it() {
     });
 }
 
-/// One check ran at a time. Small logs waited behind a large one for so long that their tombstones expired, and became strays.
+/// If a small log waits behind a large one, its tombstones may expire. The broker then cannot verify it, and keeps it as a stray.
 #[test]
 fn a_small_old_log_does_not_wait_for_the_check_of_a_large_one() {
     // The large log takes more than five minutes at this rate.

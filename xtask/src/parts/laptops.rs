@@ -14,7 +14,7 @@ use crate::{
 const APPLE: &str = "aarch64-apple-darwin";
 /// The crates that have a portable side.
 const PORTABLE: [&str; 3] = ["--package=milena-net", "--package=milena-storage", "--package=milena-system"];
-/// Other parts run them.
+/// These tests are ignored by default: one needs root, and the other takes minutes.
 const LONG_TESTS: [&str; 2] = ["a_repair_waits_for_disk_space", "many_clusters_start_at_once"];
 /// The `links` of the crates that compile C. A type check needs none of it, and there is no C compiler for Apple's target.
 const C_LIBRARIES: [&str; 3] = ["lz4", "ring_core_0_17_14_", "zstd"];

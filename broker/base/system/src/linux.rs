@@ -12,7 +12,7 @@ use crate::{Process, Usage};
 
 /// The unit of times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// What is added to the nice value of a background thread. If all processors are busy, it still gets a tenth of the time of a thread
+/// A background thread raises its nice value by this much. If all processors are busy, it still gets a tenth of the time of a thread
 /// that serves clients. That is enough for a cleaner to keep up with Kafka's.
 const BACKGROUND_NICENESS: i32 = 10;
 

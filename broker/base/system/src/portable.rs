@@ -28,7 +28,7 @@ pub fn lower_priority_of_thread() {}
 /// Does nothing. The child must watch a pipe; a stopped one gets SIGHUP and SIGCONT when its process group is orphaned.
 pub fn end_with_parent() {}
 
-/// macOS does not tell that. So every signal counts while this process is in the terminal's foreground.
+/// macOS does not say whether the terminal sent a signal. We assume that it did while this process is in the foreground.
 pub(crate) fn is_from_terminal(_: &libc::siginfo_t) -> bool {
     // SAFETY: both calls take no pointer, and may run in a signal handler.
     (0..=2).any(|descriptor| unsafe { libc::tcgetpgrp(descriptor) == libc::getpgrp() })
