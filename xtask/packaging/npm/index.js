@@ -7,7 +7,7 @@ const { createInterface } = require("node:readline");
 /**
  * @typedef {object} Options
  * @property {number} [nodes] How many brokers; 1 by default.
- * @property {string[]} [topics] Topics to create first, each as `name:partitions`.
+ * @property {string | string[]} [topics] Topics to create first, each as `name:partitions`.
  * @property {Record<string, string | number | boolean>} [overrides] Keys of the brokers.
  */
 
@@ -39,13 +39,15 @@ function binary() {
 }
 
 /**
- * Starts a fresh cluster on loopback. Call `stop`, or Node keeps waiting. It also ends if this process exits or is killed.
+ * Starts a fresh cluster on loopback. It ends with `stop`, or when this process exits or is killed.
  * @param {Options} [options]
  * @returns {Promise<Cluster>}
  */
-async function start({ nodes = 1, topics = [], overrides = {} } = {}) {
+async function start({ nodes = 1, topics = [], overrides = {}, ...unknown } = {}) {
+  const [name] = Object.keys(unknown);
+  if (name) throw new TypeError(`${name} is no option; there are nodes, topics and overrides`);
   const keys = Object.entries(overrides).map(([key, value]) => `--override=${key}=${value}`);
-  const words = ["dev", "--json", `--nodes=${nodes}`, ...topics.map((topic) => `--topic=${topic}`), ...keys];
+  const words = ["dev", "--json", `--nodes=${nodes}`, ...[topics].flat().map((topic) => `--topic=${topic}`), ...keys];
   // In its own session, the cluster outlasts Ctrl-C and serves the teardown of the tests.
   const launcher = spawn(binary(), words, { detached: true });
 
@@ -57,10 +59,19 @@ async function start({ nodes = 1, topics = [], overrides = {} } = {}) {
   const ended = new Promise((resolve) => launcher.on("close", resolve));
   const lines = createInterface({ input: launcher.stdout })[Symbol.asyncIterator]();
 
+  // Only a call that is under way keeps Node running, so a test that never calls `stop` still ends.
+  const pipes = /** @type {import("node:net").Socket[]} */ ([launcher.stdin, launcher.stdout, launcher.stderr]);
+  for (const handle of [launcher, ...pipes]) handle?.unref();
+  /** @type {<T>(promise: Promise<T>) => Promise<T>} */
+  const waitFor = (promise) => {
+    const timer = setInterval(() => {}, 60_000);
+    return promise.finally(() => clearInterval(timer));
+  };
+
   const read = async () => {
-    const line = await lines.next();
+    const line = await waitFor(lines.next());
     if (line.done) {
-      await ended;
+      await waitFor(ended);
       throw new Error(errors.trim() || "the cluster has stopped");
     }
     return JSON.parse(line.value, camelCase);
@@ -73,7 +84,7 @@ async function start({ nodes = 1, topics = [], overrides = {} } = {}) {
   };
   const stop = async () => {
     launcher.kill();
-    await ended;
+    await waitFor(ended);
   };
 
   const ready = await read();

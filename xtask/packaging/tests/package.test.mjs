@@ -8,6 +8,8 @@ import { start } from "milena-broker";
 
 test("errors have their cause", async (t) => {
   await assert.rejects(start({ overrides: { "num.partition": 3 } }), /did you mean num.partitions/);
+  // @ts-expect-error: JavaScript has no type check that would find this typo.
+  await assert.rejects(start({ node: 3 }), /node is no option/);
 
   const milena = await start({ nodes: 3 });
   t.after(milena.stop);
@@ -18,6 +20,12 @@ test("errors have their cause", async (t) => {
   await milena.stop();
   assert.ok(!existsSync(milena.nodes[0].log));
   await assert.rejects(milena.kill(1), /has stopped/);
+});
+
+test("a program that never stops its cluster still ends", () => {
+  const script = 'require("milena-broker").start({ topics: "orders" }).then((it) => console.log(it.nodes.length))';
+  const { status, stdout } = spawnSync(process.execPath, ["-e", script], { encoding: "utf8", timeout: 120_000 });
+  assert.deepEqual([status, stdout], [0, "1\n"]);
 });
 
 test("both commands are installed", () => {
