@@ -14,6 +14,7 @@ mod waiting;
 
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -154,6 +155,11 @@ pub trait DiskFile: FileSource {
     fn truncate(&self, len: u64) -> io::Result<()>;
     /// Make bytes and length survive a power cut. Never call again after an error.
     fn sync_data(&self) -> io::Result<()>;
+    /// Send these bytes to the device, so that a later sync has less to do. It may do nothing, and it makes nothing durable. An error
+    /// counts as a failed sync, because the kernel reports it only once.
+    fn write_back(&self, _bytes: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
     /// Let the last change of the bytes lie at this time, milliseconds since the epoch.
     fn set_modified(&self, modified: Timestamp) -> io::Result<()>;
     /// Read up to `buffer.len()` bytes; fewer only at the end of the file.

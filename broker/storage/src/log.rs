@@ -7,9 +7,9 @@
 //!                                '- may be lost by a power cut -'
 //! ```
 //!
-//! This file opens, rolls, syncs and closes a log. `append` makes it longer; `cut`, `set_aside` and `compact` make it
+//! This file opens, rolls and closes a log. `append` makes it longer; `cut`, `set_aside` and `compact` make it
 //! shorter; `move_to` moves it to another log dir, and `rebuild` replaces it. A full disk changes nothing, a broken one takes the log offline.
-//! Syncing happens outside the append lock ([`SyncHandle`]).
+//! `syncing` makes it durable, outside the append lock.
 //! Source: `UnifiedLog`, `LocalLog`. Absent: high watermark (the broker's; passed in), timers.
 
 mod append;
@@ -26,6 +26,7 @@ mod move_to;
 mod rebuild;
 mod set_aside;
 mod synced_mark;
+mod syncing;
 mod tiered;
 
 use std::collections::BTreeSet;
@@ -49,7 +50,7 @@ use crate::recovery;
 use crate::removal::Reason;
 use crate::segment::{Place, SNAPSHOT, Segment};
 use crate::snapshot;
-use crate::sync::{SyncHandle, Synced, UnsyncedFiles};
+use crate::sync::UnsyncedFiles;
 use crate::view::{LogReader, View};
 
 pub use append::{AppendInfo, Prepared, Replicated};
@@ -499,38 +500,6 @@ impl Log {
         if first_unstable != before {
             self.publish();
         }
-    }
-
-    /// What to sync. Take it under the append lock, run [`SyncHandle::sync`] outside, then [`Log::on_synced`] or [`Log::on_sync_failed`] under it.
-    pub fn sync_handle(&self) -> SyncHandle {
-        let active = (self.log_end_offset > self.recovery_point).then(|| self.active());
-        self.unsynced.handle(&self.place, active, self.log_end_offset, self.truncations)
-    }
-
-    /// The recovery point moves to what was synced.
-    pub fn on_synced(&mut self, synced: &Synced, now: Timestamp) {
-        if synced.truncations() == self.truncations {
-            self.recovery_point = self.recovery_point.max(synced.up_to());
-            self.unsynced.on_synced(synced);
-            self.last_flush_time = now;
-        }
-    }
-
-    /// A sync failed: what it should have covered may be lost, and nothing is written any more.
-    pub fn on_sync_failed(&mut self) {
-        self.is_offline = true;
-    }
-
-    /// Write the waiting index entries and sync, here and now.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    pub fn flush(&mut self, now: Timestamp) -> Result<(), StorageError> {
-        self.check_online()?;
-        self.active().write_indexes().map_err(|error| self.broken_unless_full(error))?;
-        let synced = self.sync_handle().sync().map_err(|error| self.broken(error))?;
-        self.on_synced(&synced, now);
-        Ok(())
     }
 
     /// Forget producers that wrote nothing for `producer.id.expiration.ms`.

@@ -7,6 +7,7 @@
 mod verified;
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::sync::{Arc, OnceLock};
 
@@ -86,6 +87,10 @@ impl DiskFile for LogFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn write_back(&self, bytes: Range<u64>) -> io::Result<()> {
+        self.file.write_back(bytes)
     }
 
     fn set_modified(&self, modified: Timestamp) -> io::Result<()> {

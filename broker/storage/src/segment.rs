@@ -9,16 +9,17 @@ mod index_file;
 mod indexes;
 mod recent;
 mod stage;
+mod syncing;
 mod times;
 mod warmth;
 
-use std::io;
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, ReentrantMutex, RwLock};
 
 use crate::copies::Copies;
 use crate::descriptors::{BoundedDisk, Slot};
@@ -110,12 +111,16 @@ pub(crate) struct Segment {
     state: Mutex<State>,
     /// Locked after `state`.
     verified: Arc<Mutex<Verified>>,
+    /// Held during each sync and write-back, and locked first. It is reentrant, because a test's disk acts in the middle of a sync.
+    has_failed_sync: ReentrantMutex<Cell<bool>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// Bytes of the .log.
     size: u64,
+    /// The bytes below need no write-back. Only a sync makes them durable.
+    written_back: u64,
     created: Timestamp,
     bytes_since_index_entry: u64,
     /// Largest timestamp of the first batch; `None` while not read.
@@ -156,6 +161,7 @@ impl Segment {
     pub(crate) fn existing(place: &Arc<Place>, base_offset: Offset, files: &SegmentFiles, now: Timestamp) -> Segment {
         let state = State {
             size: files.log_bytes,
+            written_back: files.log_bytes,
             created: now,
             offset_entries_written: entries_in(files.offset_index_bytes, offset_index::ENTRY_BYTES),
             time_entries_written: entries_in(files.time_index_bytes, time_index::ENTRY_BYTES),
@@ -173,6 +179,7 @@ impl Segment {
             stage: RwLock::new(Stage::Live),
             state: Mutex::new(state),
             verified: Arc::default(),
+            has_failed_sync: ReentrantMutex::default(),
         }
     }
 
@@ -401,6 +408,7 @@ impl Segment {
 
         let mut state = self.state.lock();
         state.size = found.position;
+        state.written_back = state.written_back.min(found.position);
         if found.position == 0 {
             state.created = now;
         }
@@ -452,30 +460,6 @@ impl Segment {
             self.cut(TRANSACTION_INDEX, (kept * transaction_index::ENTRY_BYTES) as u64)?;
         }
         Ok((offset_entries, time_entries))
-    }
-
-    /// Make the .log survive a power cut, and what `.txnindex` tells of it; `sealed`: the other indexes, too, which can be made anew.
-    pub(crate) fn sync(&self, sealed: bool) -> Result<(), DiskError> {
-        self.log_file()?.sync_data().map_err(|error| DiskError::new("sync", &self.path(LOG))(error))?;
-        let (version, is_changed) = {
-            let state = self.state.lock();
-            let version = state.transaction_index_version;
-            (version, state.has_transaction_index && (sealed || version != state.transaction_index_synced))
-        };
-        let indexes: &[&str] = if sealed { &[INDEX, TIME_INDEX] } else { &[] };
-        for suffix in indexes.iter().copied().chain(is_changed.then_some(TRANSACTION_INDEX)) {
-            let path = self.path(suffix);
-            let how = if suffix == TRANSACTION_INDEX { Open::Create } else { Open::Write };
-            match self.place.disk().open(&path, how) {
-                Ok(file) => file.sync_data().map_err(DiskError::new("sync", &path))?,
-                // A start on a full disk left the entries in memory. The next start would trust an empty file.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && how == Open::Write => {}
-                Err(error) => return Err(DiskError::new("open", &path)(error)),
-            }
-        }
-        let mut state = self.state.lock();
-        state.transaction_index_synced = state.transaction_index_synced.max(version);
-        Ok(())
     }
 }
 

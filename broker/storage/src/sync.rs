@@ -1,7 +1,7 @@
 //! Making a log survive a power cut, outside its append lock.
 //!
 //! A [`SyncHandle`] is taken under the lock and knows which files hold bytes that were not synced yet; it runs anywhere; what it proves comes back to the log as
-//! [`Synced`], and the recovery point moves. Many handles may run at once. An error is final: the kernel may have dropped the pages it could not
+//! [`Synced`], and the recovery point moves. An error is final: the kernel may have dropped the pages it could not
 //! write and marked them clean, so that a second try would succeed and prove nothing.
 
 use std::collections::BTreeSet;
@@ -15,11 +15,12 @@ use crate::disk::{Disk, Open};
 use crate::error::DiskError;
 use crate::segment::{Place, Segment};
 
-/// Files that a log has written and not synced, apart from the active segment.
+/// Files that a log has written and not synced, apart from the appends to its active segment.
 #[derive(Debug, Default)]
 pub(crate) struct UnsyncedFiles {
-    /// Closed segments with their indexes.
-    segments: Vec<Arc<Segment>>,
+    /// Segments whose indexes need a sync too: closed ones, and the active one after a recovery. That one is added again when it
+    /// rolls, so each entry has a number, and a sync clears only the entries that it has covered.
+    segments: Vec<(u64, Arc<Segment>)>,
     /// Snapshots, epochs, partition metadata.
     paths: BTreeSet<PathBuf>,
     /// Grows with each change of a name in the directory.
@@ -29,8 +30,8 @@ pub(crate) struct UnsyncedFiles {
 
 impl UnsyncedFiles {
     pub(crate) fn add_segment(&mut self, segment: &Arc<Segment>) {
-        self.segments.push(Arc::clone(segment));
         self.add_name();
+        self.segments.push((self.names_version, Arc::clone(segment)));
     }
 
     pub(crate) fn add_path(&mut self, path: PathBuf) {
@@ -58,11 +59,36 @@ impl UnsyncedFiles {
     }
 
     pub(crate) fn forget_segment(&mut self, segment: &Arc<Segment>) {
-        self.segments.retain(|other| !Arc::ptr_eq(other, segment));
+        self.segments.retain(|(_, other)| !Arc::ptr_eq(other, segment));
+    }
+
+    pub(crate) fn has_segments(&self) -> bool {
+        !self.segments.is_empty()
+    }
+
+    /// Narrows a handle for the whole log, which could give the device a whole segment at once. The result is one write-back of the
+    /// oldest segment that needs it, or first the sync of the segments before that one. If none needs it, the handle stays whole.
+    pub(crate) fn next_piece(&self, mut whole: SyncHandle, active: &Arc<Segment>) -> SyncHandle {
+        let all = || self.segments.iter().map(|(_, segment)| segment).chain([active]);
+        let Some((written_count, behind)) = all().enumerate().find(|(_, segment)| segment.needs_write_back()) else {
+            return whole;
+        };
+
+        whole.active = None;
+        whole.covered.is_whole = false;
+        whole.covered.segments.truncate(written_count);
+        if written_count == 0 {
+            (whole.write_back, whole.sync_names) = (Some(Arc::clone(behind)), false);
+            whole.covered = Covered { truncations: whole.covered.truncations, ..Covered::default() };
+        } else {
+            whole.covered.up_to = all().skip(written_count).map(|segment| segment.base_offset()).min().unwrap_or(0);
+        }
+        whole
     }
 
     pub(crate) fn clear(&mut self) {
-        *self = UnsyncedFiles::default();
+        let names_version = self.names_version;
+        *self = UnsyncedFiles { names_version, names_synced: names_version, ..UnsyncedFiles::default() };
     }
 
     pub(crate) fn handle(
@@ -75,7 +101,9 @@ impl UnsyncedFiles {
         SyncHandle {
             place: Arc::clone(place),
             active: active.map(Arc::clone),
+            write_back: None,
             covered: Covered {
+                is_whole: true,
                 up_to,
                 truncations,
                 segments: self.segments.clone(),
@@ -88,7 +116,7 @@ impl UnsyncedFiles {
 
     pub(crate) fn on_synced(&mut self, synced: &Synced) {
         let Covered { segments, paths, names_version, .. } = &synced.0;
-        self.segments.retain(|segment| !segments.iter().any(|synced| Arc::ptr_eq(synced, segment)));
+        self.segments.retain(|(number, _)| !segments.iter().any(|(synced, _)| synced == number));
         if self.names_version == *names_version {
             for path in paths {
                 self.paths.remove(path);
@@ -98,11 +126,14 @@ impl UnsyncedFiles {
     }
 }
 
-#[derive(Debug)]
+/// The default covers nothing.
+#[derive(Debug, Default)]
 struct Covered {
+    /// Whether it has all that the log had when the handle was taken.
+    is_whole: bool,
     up_to: Offset,
     truncations: u64,
-    segments: Vec<Arc<Segment>>,
+    segments: Vec<(u64, Arc<Segment>)>,
     paths: Vec<PathBuf>,
     names_version: u64,
 }
@@ -112,6 +143,8 @@ struct Covered {
 pub struct SyncHandle {
     place: Arc<Place>,
     active: Option<Arc<Segment>>,
+    /// A segment that gets one write-back, and no sync.
+    write_back: Option<Arc<Segment>>,
     covered: Covered,
     sync_names: bool,
 }
@@ -126,7 +159,7 @@ impl SyncHandle {
         self.covered.up_to
     }
 
-    /// Whether there is nothing to do.
+    /// Whether there is nothing to sync.
     pub fn is_empty(&self) -> bool {
         self.active.is_none() && self.covered.segments.is_empty() && self.covered.paths.is_empty() && !self.sync_names
     }
@@ -137,7 +170,10 @@ impl SyncHandle {
     /// The disk refused. The log dir is to go offline; never sync again. Only what could not be opened for want of descriptors may be tried again:
     /// its operation is "open", it [`DiskError::is_full`], and nothing failed that was promised.
     pub fn sync(self) -> Result<Synced, DiskError> {
-        for segment in &self.covered.segments {
+        if let Some(segment) = &self.write_back {
+            segment.write_back()?;
+        }
+        for (_, segment) in &self.covered.segments {
             unless_gone(segment.sync(true))?;
         }
         if let Some(active) = &self.active {
@@ -176,5 +212,14 @@ impl Synced {
 
     pub(crate) fn truncations(&self) -> u64 {
         self.0.truncations
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        self.0.is_whole
+    }
+
+    /// Whether the bytes and the name of this small file are durable.
+    pub(crate) fn has_file(&self, name: &str) -> bool {
+        self.0.paths.iter().any(|path| path.ends_with(name))
     }
 }

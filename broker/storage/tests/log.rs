@@ -3,6 +3,7 @@
 mod deleted_producers;
 mod synced_mark;
 mod tiered;
+mod write_back;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -121,8 +122,11 @@ fn segments_roll_by_the_time_of_records() {
     let mut opener = Opener::sim(&disk);
     opener.config.segment_ms = 1000;
     let mut log = opener.open();
-    let mut at = |timestamp: Timestamp| append_batch(&mut log, batch(timestamp, &["x"])).unwrap().segment_rolled;
-    assert_eq!([NOW, NOW + 1000, NOW + 1001, NOW + 1500].map(&mut at), [false, false, true, false]);
+    let mut at = |timestamp: Timestamp| {
+        append_batch(&mut log, batch(timestamp, &["x"])).unwrap();
+        log.segments()
+    };
+    assert_eq!([NOW, NOW + 1000, NOW + 1001, NOW + 1500].map(&mut at), [1, 1, 2, 2]);
 }
 
 #[test]
@@ -529,7 +533,8 @@ fn a_configuration_acts_from_the_next_append_on() {
     let mut log = Opener::sim(&disk).open();
     append(&mut log, &["a"]);
     log.set_config(Arc::new(LogConfig { max_message_bytes: 70, segment_bytes: 100, ..LogConfig::default() }));
-    assert!(append(&mut log, &["b"]).segment_rolled);
+    append(&mut log, &["b"]);
+    assert_eq!(log.segments(), 2);
     assert!(matches!(append_batch(&mut log, batch(NOW, &["ccc"])), Err(AppendError::Validation(_))));
 }
 

@@ -2,6 +2,8 @@
 
 mod disk;
 
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
 use super::*;
 use crate::support::InProcess;
 use disk::{Calls, HangingDisk};
@@ -63,6 +65,11 @@ impl Hanging {
         self.cluster.until_in_sync(&[1, 2, 3]);
         self.until_served(1, TOPIC, 0);
     }
+}
+
+fn synced(topic: CreatableTopic) -> CreatableTopic {
+    let config = CreatableTopicConfig::default().with_name("flush.messages".into()).with_value(Some("1".into()));
+    topic.with_configs(vec![config])
 }
 
 fn error_of(mut client: Client) -> i16 {
@@ -156,6 +163,62 @@ fn another_broker_leads_while_the_syncs_of_a_leader_hang() {
 
     node.disk.resume();
     node.cluster.until_in_sync(&[1, 2, 3]);
+}
+
+/// The next round of syncs began only when the slowest one had ended.
+#[test]
+fn an_acknowledgement_does_not_wait_for_the_sync_of_another_log() {
+    let node = Hanging::start();
+    node.cluster.until_created(Some(2), synced(placed_topic(TOPIC, 3, &[1])));
+    (0..3).for_each(|index| node.until_served(1, TOPIC, index));
+    let dirs = [0, 1, 2].map(|index| node.log_dir_of(TOPIC, index));
+    let pairs = [(0, 1), (0, 2), (1, 2)];
+    let (stuck, free) = pairs.into_iter().find(|(one, other)| dirs[*one] == dirs[*other]).unwrap();
+
+    let stuck_log = dirs[stuck].join(format!("{TOPIC}-{stuck}"));
+    node.disk.hang(&stuck_log, Calls::Syncs);
+    let _waiting = node.send(1, TOPIC, stuck as i32, 1);
+    until("the sync blocks", || node.disk.has_blocked(&stuck_log).then_some(()));
+    assert_eq!(error_of(node.send(1, TOPIC, free as i32, 1)), 0);
+}
+
+#[test]
+fn followers_get_a_record_before_the_leaders_sync_and_the_producer_waits_for_it() {
+    let node = Hanging::start();
+    node.cluster.until_created(Some(2), synced(placed_topic(TOPIC, 1, &[1, 2, 3])));
+    node.until_served(1, TOPIC, 0);
+    let bytes_of = |id| {
+        let dirs = ["", "-second"].map(|suffix| node.cluster.dir().join(format!("node-{id}{suffix}/{TOPIC}-0")));
+        dirs.iter().filter_map(|dir| dir.join(format!("{:020}.log", 0)).metadata().ok()).map(|file| file.len()).max()
+    };
+    let before = bytes_of(1);
+
+    node.disk.hang(&node.log_dir_of(TOPIC, 0), Calls::Syncs);
+    let producer = node.send(1, TOPIC, 0, -1);
+    until("the followers have the record", || (bytes_of(2) > before && bytes_of(3) > before).then_some(()));
+    assert_eq!(error_of(producer), ResponseError::NotLeaderOrFollower.code(), "its leader has never synced it");
+}
+
+/// The fetcher itself synced `partition.metadata` before a partition's first records.
+#[test]
+fn the_first_append_of_a_follower_does_not_hold_up_its_other_partitions() {
+    let node = Hanging::start();
+    node.create("new", 1, &[2, 1]);
+    // Its `min.insync.replicas` needs both. It gets the other log dir, which never counts as hanging.
+    node.cluster.create_topic(&[2, 1]);
+    let new_log = node.log_dir_of("new", 0).join("new-0");
+    assert!(!new_log.starts_with(node.log_dir_of(TOPIC, 0)));
+    node.until_served(2, TOPIC, 0);
+
+    node.disk.hang(&new_log, Calls::Syncs);
+    until("the leader accepts", || (error_of(node.send(2, "new", 0, 1)) == 0).then_some(()));
+    until("the sync blocks", || node.disk.has_blocked(&new_log).then_some(()));
+    node.until_served(2, TOPIC, 0);
+    let bytes = || new_log.join(format!("{:020}.log", 0)).metadata().unwrap().len();
+    assert_eq!(bytes(), 0);
+
+    node.disk.resume();
+    until("the follower has the record", || (bytes() > 0).then_some(()));
 }
 
 /// The creation of a log keeps the broker from all later metadata, so only the answer to a heartbeat tells it that it is fenced.

@@ -4,6 +4,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
@@ -134,6 +135,10 @@ impl DiskFile for OsFile {
 
     fn sync_data(&self) -> io::Result<()> {
         platform::sync_data(&self.0)
+    }
+
+    fn write_back(&self, bytes: Range<u64>) -> io::Result<()> {
+        platform::write_back(&self.0, bytes)
     }
 
     fn set_modified(&self, modified: Timestamp) -> io::Result<()> {

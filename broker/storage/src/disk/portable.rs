@@ -49,6 +49,11 @@ pub(super) fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "the signature is that for Linux")]
+pub(super) fn write_back(_: &File, _bytes: Range<u64>) -> io::Result<()> {
+    Ok(())
+}
+
 /// BSD keeps both kinds of lock in one table.
 pub(super) fn flock_is_fcntl(_: &File) -> bool {
     true

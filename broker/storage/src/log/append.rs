@@ -115,8 +115,6 @@ pub struct AppendInfo {
     pub records: i64,
     /// Bytes appended.
     pub bytes: usize,
-    /// A segment was closed: sync soon ([`Log::sync_handle`]), and the recovery point then follows.
-    pub segment_rolled: bool,
 }
 
 impl Log {
@@ -191,11 +189,10 @@ impl Log {
                 duplicate: true,
                 records: 0,
                 bytes: 0,
-                segment_rolled: false,
             });
         }
 
-        let segment_rolled = self.roll_if_needed(records.len(), header.max_timestamp, header.last_offset(), now)?;
+        self.roll_if_needed(records.len(), header.max_timestamp, header.last_offset(), now)?;
         self.write(&records, now)?;
         if let (Some(marker), AppendOrigin::Marker { number: Some(number), .. }) = (marker, origin) {
             self.last_markers.apply(&header, &marker, number);
@@ -211,7 +208,6 @@ impl Log {
             duplicate: false,
             records: i64::from(header.records_count),
             bytes: records.len(),
-            segment_rolled,
         })
     }
 
@@ -248,10 +244,9 @@ impl Log {
         }
 
         let max_timestamp = headers.iter().map(|header| header.max_timestamp).max().unwrap_or(NO_TIMESTAMP);
-        let mut segment_rolled = self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
+        self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
         if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err() {
             self.jump_to(first.base_offset, now)?;
-            segment_rolled = true;
         }
 
         self.write(records, now)?;
@@ -262,7 +257,6 @@ impl Log {
             max_timestamp,
             records: headers.iter().map(|header| i64::from(header.records_count)).sum(),
             bytes: records.len(),
-            segment_rolled,
             ..self.nothing_appended()
         })
     }
@@ -286,7 +280,6 @@ impl Log {
             duplicate: false,
             records: 0,
             bytes: 0,
-            segment_rolled: false,
         }
     }
 
@@ -438,16 +431,12 @@ impl Log {
         max_timestamp: Timestamp,
         last_offset: Offset,
         now: Timestamp,
-    ) -> Result<bool, AppendError> {
+    ) -> Result<(), AppendError> {
         let segment_ms = self.config.segment_ms_max().saturating_sub(self.roll_jitter_ms());
         let active = self.active();
         let rolls = active.should_roll(&self.config, segment_ms, bytes, max_timestamp, last_offset, now);
-        if !rolls.map_err(|error| self.refused(error))? {
-            self.write_missing_snapshot().map_err(|error| self.refused(error))?;
-            return Ok(false);
-        }
-        self.roll_active(now).map_err(|error| self.refused(error))?;
-        Ok(true)
+        let done = rolls.and_then(|rolls| if rolls { self.roll_active(now) } else { self.write_missing_snapshot() });
+        done.map_err(|error| self.refused(error))
     }
 
     /// The error of an append that wrote nothing. A later append may succeed if room or descriptors were missing; any other error takes the log offline.

@@ -1,132 +1,151 @@
-//! Group commit: one thread per log dir syncs what partitions asked for, together.
+//! The workers of one log dir, which sync its logs and write them back. `queue` decides in which order.
 //!
-//! It collects while the sync before runs: under load many producers and partitions share one wait, alone a producer
-//! waits for one fdatasync. On a simulated node a disk job takes the thread's place. An error from a sync is never tried again: the log dir goes offline.
+//! Each sync ends on its own, and appends that arrive during one share the next. The last idle worker starts another when it
+//! takes a job, and workers then stay. On a simulated node, disk jobs take the place of the workers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+mod queue;
+
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use milena_metrics::Histogram;
 use milena_protocol::Timestamp;
 use milena_storage::env::Env;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::parallel::in_parallel;
 use crate::env::has_one_thread;
+pub use queue::Need;
+use queue::{Queue, WORKERS_MAX};
 
 /// A log that can be synced by a thread that may wait for the disk.
 pub trait Commit: Send + Sync + std::fmt::Debug {
-    /// Syncs what the log has and tells those who wait.
-    fn commit(&self, now: Timestamp);
+    /// Does what the log has asked for, and tells those who wait. Returns whether that included a sync.
+    fn commit(&self, need: Need, now: Timestamp) -> bool;
 }
 
-#[derive(Debug, Default)]
-struct Queue {
-    waiting: Vec<Weak<dyn Commit>>,
+#[derive(Debug)]
+struct State {
+    queue: Queue<Weak<dyn Commit>>,
+    workers: Vec<JoinHandle<()>>,
+    idle_count: usize,
+    /// A worker was woken or started, and has not looked at the queue yet. It calls the next one if it leaves a job there.
+    is_worker_coming: bool,
     stopped: bool,
 }
 
 /// The committer of one log dir.
 #[derive(Debug)]
 pub struct Committer {
-    queue: Mutex<Queue>,
+    state: Mutex<State>,
     filled: Condvar,
     log_dir: usize,
     env: Env,
-    thread: Mutex<Option<JoinHandle<()>>>,
-    /// An acknowledgement waits for a sync, in this batch or the next.
-    is_awaited: AtomicBool,
-    /// A sync has ended since the last [`Committer::has_moved_on`].
-    has_synced: AtomicBool,
     /// How long the sync of one log has taken.
     pub durations: Histogram,
 }
 
 impl Committer {
-    /// Starts the thread; [`Committer::stop`] ends it.
+    /// Starts the first worker; [`Committer::stop`] ends them all.
     pub fn start(log_dir: usize, env: Env) -> std::io::Result<Arc<Self>> {
-        let committer = Arc::new(Self {
-            queue: Mutex::default(),
-            filled: Condvar::new(),
-            log_dir,
-            env,
-            thread: Mutex::new(None),
-            is_awaited: false.into(),
-            has_synced: false.into(),
-            durations: Histogram::default(),
-        });
-        if has_one_thread() {
-            return Ok(committer);
+        let state =
+            State { queue: Queue::new(), workers: Vec::new(), idle_count: 0, is_worker_coming: false, stopped: false };
+        let (state, filled, durations) = (Mutex::new(state), Condvar::new(), Histogram::default());
+        let committer = Arc::new(Self { state, filled, log_dir, env, durations });
+        if !has_one_thread() {
+            committer.start_worker(&mut committer.state.lock())?;
         }
-        let running = Arc::clone(&committer);
-        let thread = std::thread::Builder::new().name(format!("commit-{log_dir}")).spawn(move || running.run())?;
-        *committer.thread.lock() = Some(thread);
         Ok(committer)
     }
 
-    /// Asks for a sync of everything this log has when its turn comes. Its owner asks once until then.
-    pub fn request(self: &Arc<Self>, log: Weak<dyn Commit>) {
-        self.queue.lock().waiting.push(log);
-        if has_one_thread() {
-            let this = Arc::clone(self);
-            self.env.disk_threads.run(self.log_dir, Box::new(move || this.sync(this.take())));
+    /// Asks for a job for this log. The job covers what the log has when it begins.
+    pub fn request(self: &Arc<Self>, log: &Weak<dyn Commit>, need: Need) {
+        let mut state = self.state.lock();
+        // The queue holds the `Weak`, so no other log can get this address.
+        if state.queue.request(log.as_ptr().addr(), log, need) {
+            self.call_worker(&mut state);
         }
-        self.filled.notify_one();
     }
 
-    /// An acknowledgement waits for the sync that is asked for next. Other syncs may take any time: a whole segment is large.
-    pub fn expect_progress(&self) {
-        self.is_awaited.store(true, Ordering::Relaxed);
-    }
-
-    /// False if an acknowledgement waits and no sync has ended since the last call.
+    /// False if the oldest awaited sync has not ended since the last call. Other syncs may take any time.
     pub fn has_moved_on(&self) -> bool {
-        self.has_synced.swap(false, Ordering::Relaxed) || !self.is_awaited.load(Ordering::Relaxed)
+        self.state.lock().queue.has_moved_on()
     }
 
-    /// Syncs what is still asked for and ends the thread.
+    /// Ends the workers, and does the syncs that are still asked for. It drops write-backs, because closing a log syncs it.
     pub fn stop(&self) {
-        self.queue.lock().stopped = true;
-        self.filled.notify_one();
-        let thread = self.thread.lock().take();
-        if let Some(thread) = thread {
-            // A panic there has been printed by its own thread; there is nothing more to save here.
-            let _ = thread.join();
+        let workers = {
+            let mut state = self.state.lock();
+            state.stopped = true;
+            std::mem::take(&mut state.workers)
+        };
+        self.filled.notify_all();
+        for worker in workers {
+            // A worker that has panicked has printed why.
+            _ = worker.join();
         }
-        self.sync(self.take());
+
+        let logs = self.state.lock().queue.drain();
+        in_parallel(&logs, |log| self.commit(log, Need::Sync));
     }
 
-    fn take(&self) -> Vec<Weak<dyn Commit>> {
-        std::mem::take(&mut self.queue.lock().waiting)
+    fn call_worker(self: &Arc<Self>, state: &mut State) {
+        if state.stopped || state.is_worker_coming || !state.queue.has_job() {
+            return;
+        }
+        if state.workers.is_empty() {
+            return self.start_disk_jobs(state);
+        }
+        state.is_worker_coming = self.filled.notify_one();
     }
 
-    fn sync(&self, batch: Vec<Weak<dyn Commit>>) {
-        let logs: Vec<Arc<dyn Commit>> = batch.iter().filter_map(Weak::upgrade).collect();
-        let now = self.env.clock.now();
-        in_parallel(&logs, |log| {
-            let started = self.env.clock.monotonic();
-            log.commit(now);
-            self.durations.add(self.env.clock.monotonic().saturating_sub(started));
-            self.has_synced.store(true, Ordering::Relaxed);
-        });
-        // A log that still waits says so again when its sync begins.
-        self.is_awaited.store(false, Ordering::Relaxed);
+    fn start_worker(self: &Arc<Self>, state: &mut State) -> std::io::Result<()> {
+        let (this, name) = (Arc::clone(self), format!("commit-{}", self.log_dir));
+        state.workers.push(std::thread::Builder::new().name(name).spawn(move || this.work())?);
+        state.is_worker_coming = true;
+        Ok(())
     }
 
-    fn run(&self) {
-        loop {
-            let batch = {
-                let mut queue = self.queue.lock();
-                while queue.waiting.is_empty() && !queue.stopped {
-                    self.filled.wait(&mut queue);
-                }
-                if queue.waiting.is_empty() {
-                    return;
-                }
-                std::mem::take(&mut queue.waiting)
+    fn work(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        state.is_worker_coming = false;
+        while !state.stopped {
+            let Some((key, log, need)) = state.queue.take() else {
+                state.idle_count += 1;
+                self.filled.wait(&mut state);
+                state.idle_count -= 1;
+                state.is_worker_coming = false;
+                continue;
             };
-            self.sync(batch);
+            // Only workers start workers: a thread inherits its priority, and the cleaner's is low. If the system refuses one, jobs wait.
+            if state.idle_count == 0 && !state.is_worker_coming && state.workers.len() < WORKERS_MAX {
+                _ = self.start_worker(&mut state);
+            }
+            self.call_worker(&mut state);
+            MutexGuard::unlocked(&mut state, || self.commit(&log, need));
+            state.queue.finish(key);
+        }
+    }
+
+    fn start_disk_jobs(self: &Arc<Self>, state: &mut State) {
+        while let Some((key, log, need)) = state.queue.take() {
+            let this = Arc::clone(self);
+            let job = move || {
+                if !this.state.lock().stopped {
+                    this.commit(&log, need);
+                    let mut state = this.state.lock();
+                    state.queue.finish(key);
+                    this.call_worker(&mut state);
+                }
+            };
+            self.env.disk_threads.run(self.log_dir, Box::new(job));
+        }
+    }
+
+    fn commit(&self, log: &Weak<dyn Commit>, need: Need) {
+        let (Some(log), started) = (log.upgrade(), self.env.clock.monotonic()) else { return };
+        if log.commit(need, self.env.clock.now()) {
+            self.durations.add(self.env.clock.monotonic().saturating_sub(started));
         }
     }
 }

@@ -18,7 +18,6 @@ mod pace;
 mod reading;
 mod rebuilding;
 mod repair_state;
-mod sync_state;
 mod syncing;
 mod tier_state;
 mod tiered;
@@ -40,6 +39,7 @@ use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Notify, watch};
 use uuid::Uuid;
 
+use super::committer::Need;
 use super::directories::OpenedLog;
 use super::host::Host;
 use super::waiters::FetchWaiters;
@@ -56,7 +56,6 @@ pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
 use pace::Pace;
 pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 use repair_state::RepairState;
-use sync_state::SyncState;
 pub use tier_state::TierState;
 
 /// How often, and how far apart, a thread of low priority looks whether the log is free before it waits for its turn.
@@ -95,7 +94,10 @@ pub struct Partition {
     writes: Pace,
     /// Until when consumers are expected to read from this follower.
     has_readers_until_ms: AtomicI64,
-    sync_state: SyncState,
+    /// A copy of [`Log::is_marked_synced`] for readers without the append lock.
+    is_marked_synced: AtomicBool,
+    /// A follower fetches nothing until the committer has synced its topic id.
+    awaits_topic_id: AtomicBool,
     pub(super) repair_state: RepairState,
     /// Whether the tier keeps this broker from leading.
     pub tier_state: TierState,
@@ -138,7 +140,8 @@ impl Partition {
             checks: Pace::default(),
             writes: Pace::default(),
             has_readers_until_ms: AtomicI64::new(0),
-            sync_state: SyncState::default(),
+            is_marked_synced: AtomicBool::new(false),
+            awaits_topic_id: AtomicBool::new(false),
             repair_state: RepairState::new(),
             tier_state: TierState::new(),
             is_removed: AtomicBool::new(false),
@@ -311,9 +314,6 @@ impl Partition {
 
         let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
         let info = self.on_appended(&mut log, result)?;
-        if info.segment_rolled {
-            self.request_commit();
-        }
         let wait = self.core.lock().acknowledgement(acks, info.last_offset + 1);
         drop(log);
 
@@ -388,6 +388,7 @@ impl Partition {
             _ => {}
         }
         self.on_log_changed(log);
+        self.request_write_back(log);
         result.and_then(|info| if self.has_failed_alone() { Err(AppendError::Offline) } else { Ok(info) })
     }
 
@@ -495,7 +496,7 @@ impl Partition {
         if log.is_offline() && !self.is_retired() {
             return self.fail_log_dir(&format_args!("a write of {} failed", self.topic_partition));
         }
-        self.sync_state.is_marked.store(log.is_marked_synced(), Ordering::Relaxed);
+        self.is_marked_synced.store(log.is_marked_synced(), Ordering::Relaxed);
         if self.repair_state.has_lost_head.load(Ordering::Relaxed) && !self.is_retired() {
             self.note_lost_head();
         }
@@ -534,8 +535,7 @@ impl Partition {
         };
 
         if effects.sync {
-            self.directory().committer.expect_progress();
-            self.request_commit();
+            self.request_commit(Need::Awaited);
         }
         if let Some(change) = effects.alter_partition {
             self.host.in_sync_changes.add(self.weak(), change);

@@ -352,7 +352,7 @@ impl Fetcher {
                 }
                 is_useful
             }
-            // The partition waits for what it needs of the tier.
+            // The partition waits for the tier, or for the sync of its topic id.
             Err(AppendFailure::Partition(PartitionError::Refused(Refusal::OffsetNotAvailable))) => false,
             Err(error) => {
                 if failures == 0 {

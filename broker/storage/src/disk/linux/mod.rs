@@ -5,6 +5,7 @@ mod resident;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -39,8 +40,24 @@ pub(super) fn allocate_after(file: &File, written: Range<u64>) {
 }
 
 /// `File::sync_data` would try again after EINTR, but only the result of the first call can be believed.
+#[expect(unsafe_code, reason = "rustix bypasses the C library, in which the benchmark slows the syncs of both brokers")]
 pub(super) fn sync_data(file: &File) -> io::Result<()> {
-    Ok(rustix::fs::fdatasync(file)?)
+    // SAFETY: the descriptor is open, and the call uses no memory of this process.
+    result_of(unsafe { libc::fdatasync(file.as_raw_fd()) })
+}
+
+/// Waits for the device, so that few bytes are in its queue ahead of other syncs. It writes no metadata and flushes no cache.
+#[expect(unsafe_code, reason = "rustix lacks this call")]
+pub(super) fn write_back(file: &File, bytes: Range<u64>) -> io::Result<()> {
+    let (position, len) = (bytes.start as i64, (bytes.end - bytes.start) as i64);
+    // SAFETY: the descriptor is open, and the call uses no memory of this process.
+    let call = |flags| result_of(unsafe { libc::sync_file_range(file.as_raw_fd(), position, len, flags) });
+    // Without flags the call does nothing and consumes no error, so it fails only where a sandbox refuses it.
+    if call(0).is_err() { Ok(()) } else { call(libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER) }
+}
+
+fn result_of(code: libc::c_int) -> io::Result<()> {
+    if code == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Network file systems make one lock of both kinds, so that the second would conflict with the first.

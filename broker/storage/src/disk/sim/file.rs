@@ -1,6 +1,7 @@
 //! An open file of the simulated disk.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 
 use milena_protocol::file_range::FileSource;
@@ -94,6 +95,11 @@ impl DiskFile for SimFile {
             }
             Ok(())
         })
+    }
+
+    /// It can fail, and it makes nothing durable.
+    fn write_back(&self, _bytes: Range<u64>) -> io::Result<()> {
+        self.with(State::change_whole)
     }
 
     /// Its files have no times.

@@ -75,7 +75,8 @@ impl Process {
     }
 
     fn append_as_follower(&mut self, bytes: &[u8], contents: &mut Contents, world: &mut World) {
-        if self.log.append_as_follower(bytes, world.now).expect("the records continue the log").segment_rolled {
+        self.log.append_as_follower(bytes, world.now).expect("the records continue the log");
+        if self.log.needs_write_back() {
             self.begin_sync(world);
         }
         contents.append(bytes);

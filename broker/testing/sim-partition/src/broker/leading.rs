@@ -141,7 +141,7 @@ impl Process {
             _ => ProduceError::Storage,
         })?;
         append.first_offset = info.first_offset;
-        if info.segment_rolled {
+        if self.log.needs_write_back() {
             self.begin_sync(world);
         }
         if !info.duplicate {

@@ -30,9 +30,10 @@ pub enum LeadersAnswer<'a> {
 
 impl Partition {
     /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, waits
-    /// for a rebuild, or has a log dir that hangs.
+    /// for a rebuild or for the sync of its topic id, or has a log dir that hangs.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
-        if self.progress().hangs() || self.repair_state.is_paused.load(Ordering::SeqCst) || !self.may_replicate() {
+        let waits = self.repair_state.is_paused.load(Ordering::SeqCst) || self.awaits_topic_id.load(Ordering::SeqCst);
+        if waits || self.progress().hangs() || !self.may_replicate() {
             return None;
         }
         self.host.with_context(|context| self.core.lock().next_fetch(context))
@@ -58,7 +59,7 @@ impl Partition {
     /// get it again.
     ///
     /// # Errors
-    /// Nothing was appended: the records are damaged, or the disk refuses them.
+    /// Nothing was appended: the records are damaged, the disk refuses them, or the partition must wait (`OffsetNotAvailable`).
     pub async fn on_fetch_answer(
         &self,
         read_for: FetchPosition,
@@ -87,11 +88,16 @@ impl Partition {
             }
         };
         let has_only_offsets = matches!(answer, FetchAnswer::Records { batches: None, .. });
+        let has_batches = matches!(answer, FetchAnswer::Records { batches: Some(_), .. });
         let row = FetchRow::new(read_for, answer, batches);
 
         let mut log = self.lock().await;
         if self.is_offline() {
             return Err(Refusal::Offline.into());
+        }
+        // The append would sync, and the fetcher's other partitions would wait. The records are fetched again afterwards.
+        if has_batches && self.await_topic_id(&mut log) {
+            return Err(Refusal::OffsetNotAvailable.into());
         }
         let (mut opened, is_stale) = (None, self.host.integrity.of(self.place(), |it| it.stale.is_some()));
         self.decide(&mut log, |core, context| {
@@ -169,15 +175,13 @@ impl Partition {
             Ok(info) => {
                 self.host.traffic.replication_bytes_in.add(info.bytes as u64);
                 self.note_room();
-                if info.segment_rolled {
-                    self.request_commit();
-                }
             }
             Err(AppendError::DiskFull(error)) => self.note_full(error),
             Err(AppendError::Corrupt(damage)) => _ = self.on_damage(damage),
             Err(_) => {}
         }
         self.on_log_changed(log);
+        self.request_write_back(log);
         result?;
         Ok(())
     }

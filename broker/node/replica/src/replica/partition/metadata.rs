@@ -143,6 +143,10 @@ impl Partition {
         }
         self.on_log_changed(log);
         self.request_synced_mark(log);
+        if registration.adding_replicas.contains(&self.host.id) {
+            // Its first fetch will probably be large, and would have to be repeated.
+            self.await_topic_id(log);
+        }
 
         let now = self.published();
         let leader = now.followed_leader();

@@ -184,9 +184,6 @@ impl Partition {
 
     fn on_mirrored(&self, log: &mut Log, result: Result<AppendInfo, AppendError>) -> Result<Offset, AppendError> {
         let info = self.on_appended(log, result)?;
-        if info.segment_rolled {
-            self.request_commit();
-        }
         self.count(Counted::MessagesIn, u64::try_from(info.records).unwrap_or(0));
         self.count(Counted::BytesIn, info.bytes as u64);
         Ok(info.log_end_offset)

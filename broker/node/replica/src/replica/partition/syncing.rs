@@ -1,6 +1,6 @@
 //! Syncing a partition: who asks for it, and what follows when its bytes are on stable storage, or never will be.
 //!
-//! The committer runs it on a thread of its own: the append lock is held before and after the disk's work, not during it.
+//! A worker of the committer runs it: the append lock is held before and after the disk's work, not during it.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use milena_protocol::{Offset, Timestamp};
 use milena_storage::{Log, LogConfig, MirrorPhase, Reason, StorageError};
 
 use super::Partition;
-use crate::replica::committer::Commit;
+use crate::replica::committer::{Commit, Need};
 use crate::replica::host::Host;
 
 /// How long a sync waits for a descriptor before it asks again.
@@ -28,21 +28,37 @@ pub(super) fn note_config(host: &Host, config: &LogConfig) {
 }
 
 impl Partition {
-    pub(crate) fn request_commit(&self) {
-        if self.sync_state.request() {
-            self.directory().committer.request(Weak::<Self>::clone(&self.this));
+    pub(crate) fn request_commit(&self, need: Need) {
+        let this: Weak<dyn Commit> = self.weak();
+        self.directory().committer.request(&this, need);
+    }
+
+    /// Call it when the log has grown or rolled.
+    pub(super) fn request_write_back(&self, log: &Log) {
+        if log.needs_write_back() {
+            self.request_commit(Need::WriteBack);
         }
+    }
+
+    /// Stops a follower's fetches until the committer has synced `partition.metadata`. Returns false if that is synced already.
+    pub(super) fn await_topic_id(&self, log: &mut Log) -> bool {
+        let is_unsynced = log.plan_sync_of_topic_id();
+        if is_unsynced {
+            self.awaits_topic_id.store(true, Ordering::SeqCst);
+            self.request_commit(Need::Awaited);
+        }
+        is_unsynced
     }
 
     /// Whether the replica has synced before each acknowledgement, also before the last crash.
     pub fn is_marked_synced(&self) -> bool {
-        self.sync_state.is_marked.load(Ordering::Relaxed)
+        self.is_marked_synced.load(Ordering::Relaxed)
     }
 
     /// The next sync writes the mark. An idle partition would have none.
     pub(super) fn request_synced_mark(&self, log: &Log) {
         if self.deserves_synced_mark(log) {
-            self.request_commit();
+            self.request_commit(Need::Sync);
         }
     }
 
@@ -192,33 +208,43 @@ impl Partition {
             log.unflushed_records() > 0 && now.saturating_sub(log.last_flush_time()) >= log.config().flush_ms
         });
         if due {
-            self.request_commit();
+            self.request_commit(Need::Sync);
         }
     }
 }
 
 impl Commit for Partition {
-    fn commit(&self, now: Timestamp) {
-        self.sync_state.begin();
+    fn commit(&self, need: Need, now: Timestamp) -> bool {
         if self.is_offline() {
-            return self.fail();
+            // If a repair revives the replica, the flag must not keep it from fetching.
+            self.awaits_topic_id.store(false, Ordering::SeqCst);
+            self.fail();
+            return false;
         }
 
-        let synced = loop {
-            match self.with_log_blocking(|log| log.sync_handle()).sync() {
+        let (synced, has_synced, for_topic_id) = loop {
+            let (handle, for_topic_id) = {
+                let log = self.lock_blocking();
+                let handle = if need == Need::WriteBack { log.write_back_handle() } else { Some(log.sync_handle()) };
+                (handle, need != Need::WriteBack && self.awaits_topic_id.load(Ordering::SeqCst))
+            };
+            let Some(handle) = handle else { return false };
+            let has_synced = !handle.is_empty();
+            match handle.sync() {
                 // The sync has not failed: it lacks a file descriptor, so it tries again.
                 Err(error) if error.operation == "open" && error.is_full() && !self.is_retired() => {
                     let name = &self.topic_partition;
                     tracing::warn!(target: "kafka.log.LogManager", "the sync of {name} has to wait: {error}");
                     std::thread::sleep(DESCRIPTOR_WAIT);
                 }
-                synced => break synced,
+                synced => break (synced, has_synced, for_topic_id),
             }
         };
 
         self.with_log_blocking(|log| match synced {
             Ok(synced) => {
                 log.on_synced(&synced, now);
+                self.request_write_back(log);
                 if self.deserves_synced_mark(log) && let Err(error) = log.mark_synced() {
                     tracing::warn!(target: "kafka.log.LogManager", "cannot mark {} as synced: {error}", self.topic_partition);
                 }
@@ -233,5 +259,10 @@ impl Commit for Partition {
                 }
             }
         });
+        if for_topic_id {
+            self.awaits_topic_id.store(false, Ordering::SeqCst);
+            self.host.following.ask(self);
+        }
+        has_synced
     }
 }

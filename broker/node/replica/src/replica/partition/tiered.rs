@@ -187,7 +187,7 @@ impl Partition {
 
         log.apply_local_retention(now, high_watermark, tiered_end)?;
         if log.segments() > segments {
-            self.request_commit();
+            self.request_write_back(log);
         }
         Ok(())
     }

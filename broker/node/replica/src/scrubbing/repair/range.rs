@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::{Failure, PAUSE, Target, WAIT_MAX};
+use crate::replica::committer::Need;
 use crate::replica::rewriting::Turn;
 use crate::scrubbing::api::{Answer, Ask};
 use crate::scrubbing::compare::Party;
@@ -156,7 +157,7 @@ impl Scrubber {
         if let Some(partition) = &target.partition {
             self.check_directory(target).await?;
             partition.with_log(|log| log.close_for_mending(&aim.offsets(), now)).await.map_err(Failure::costly)?;
-            partition.request_commit();
+            partition.request_commit(Need::Sync);
         }
         if !sources.is_empty() {
             self.check_space(target, self.bytes_of(target, &aim, sources).await)?;
@@ -272,7 +273,7 @@ impl Scrubber {
             return crate::env::blocking(|| mending.lock().leave_for_start()).map_err(Failure::costly);
         };
         let replacement = partition.with_log(|log| log.mend(&mut mending.lock())).await;
-        partition.request_commit();
+        partition.request_commit(Need::Sync);
         match replacement.map_err(Failure::costly)? {
             Replacement::Done(deletion) => self.node.replicas.schedule_deletion(partition.log_dir(), deletion),
             Replacement::Outdated => return Err(Failure::costly("the log has changed meanwhile")),

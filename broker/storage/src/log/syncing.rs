@@ -1,0 +1,63 @@
+//! What a log has to sync, and what a finished sync proves.
+
+use milena_protocol::types::Timestamp;
+
+use super::Log;
+use crate::checkpoint::PARTITION_METADATA;
+use crate::error::StorageError;
+use crate::sync::{SyncHandle, Synced};
+
+impl Log {
+    /// What to sync. Take it under the append lock, run [`SyncHandle::sync`] outside, then [`Log::on_synced`] or [`Log::on_sync_failed`] under it.
+    pub fn sync_handle(&self) -> SyncHandle {
+        let active = (self.log_end_offset > self.recovery_point).then(|| self.active());
+        self.unsynced.handle(&self.place, active, self.log_end_offset, self.truncations)
+    }
+
+    /// Whether a closed or recovered segment is not synced, or the active one has grown by a step of the write-back.
+    pub fn needs_write_back(&self) -> bool {
+        !self.is_offline && (self.unsynced.has_segments() || self.active().needs_write_back())
+    }
+
+    /// The next piece of that work: one write-back, or a sync that has little left to write. Use it like [`Log::sync_handle`].
+    pub fn write_back_handle(&self) -> Option<SyncHandle> {
+        self.needs_write_back().then(|| self.unsynced.next_piece(self.sync_handle(), self.active()))
+    }
+
+    /// Whether the next append would first have to sync `partition.metadata`. If so, the next [`Log::sync_handle`] includes that file.
+    pub fn plan_sync_of_topic_id(&mut self) -> bool {
+        if self.is_topic_id_unsynced {
+            self.unsynced.add_path(self.place.dir().join(PARTITION_METADATA));
+        }
+        self.is_topic_id_unsynced
+    }
+
+    /// The recovery point moves to what was synced.
+    pub fn on_synced(&mut self, synced: &Synced, now: Timestamp) {
+        self.is_topic_id_unsynced &= !synced.has_file(PARTITION_METADATA);
+        if synced.truncations() == self.truncations {
+            self.recovery_point = self.recovery_point.max(synced.up_to());
+            self.unsynced.on_synced(synced);
+            if synced.is_whole() {
+                self.last_flush_time = now;
+            }
+        }
+    }
+
+    /// A sync failed: what it should have covered may be lost, and nothing is written any more.
+    pub fn on_sync_failed(&mut self) {
+        self.is_offline = true;
+    }
+
+    /// Write the waiting index entries and sync, here and now.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn flush(&mut self, now: Timestamp) -> Result<(), StorageError> {
+        self.check_online()?;
+        self.active().write_indexes().map_err(|error| self.broken_unless_full(error))?;
+        let synced = self.sync_handle().sync().map_err(|error| self.broken(error))?;
+        self.on_synced(&synced, now);
+        Ok(())
+    }
+}
