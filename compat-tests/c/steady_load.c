@@ -6,7 +6,7 @@
  * numbers of producers and of groups, and settings of the producers as key=value. Each group has a topic of its own, and one
  * member. Without groups, one consumer reads the topic `<prefix>-0` from its end.
  *
- * Each line of input is a step: records a second, and records. Its answer is a line with the median and the 99th percentile
+ * Each line of input is a step: records a second, and records. Its answer is a line with the median, p99, p99.9 and maximum
  * of the time from producer to consumer, in microseconds. The program exits with 1 unless each record arrives exactly once.
  */
 
@@ -213,7 +213,10 @@ static void step(long rate, long count) {
         require(pthread_cond_timedwait(&all_arrived, &lock, &give_up) == 0, "not every record arrived");
     }
     qsort(latency_ns, count, sizeof *latency_ns, ascending);
-    printf("%ld %ld\n", (long)(latency_ns[count / 2] / 1000), (long)(latency_ns[count * 99 / 100] / 1000));
+    const long places[] = {count / 2, count * 99 / 100, count * 999 / 1000, count - 1};
+    for (int index = 0; index < 4; index++) {
+        printf("%ld%c", (long)(latency_ns[places[index]] / 1000), index < 3 ? ' ' : '\n');
+    }
     fflush(stdout);
     pthread_mutex_unlock(&lock);
 }

@@ -9,6 +9,7 @@ import java.util.Scanner;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
+import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -114,7 +115,8 @@ public class SteadyLoad {
 
         require(allArrived.tryAcquire(PATIENCE_SECONDS, TimeUnit.SECONDS), "not every record arrived");
         Arrays.sort(latencyNs);
-        System.out.println(latencyNs[count / 2] / 1000 + " " + latencyNs[(int) (count * 99L / 100)] / 1000);
+        var places = IntStream.of(count / 2, (int) (count * 99L / 100), (int) (count * 999L / 1000), count - 1);
+        System.out.println(places.mapToObj(place -> Long.toString(latencyNs[place] / 1000)).collect(Collectors.joining(" ")));
     }
 
     /** Records go to all partitions in turn, unless the producer chooses. */

@@ -38,16 +38,19 @@ const ASK_INTERVAL: Duration = Duration::from_micros(500);
 #[derive(Clone)]
 pub(crate) enum Program {
     /// The binary of the release build.
-    Milena { binary: PathBuf },
+    Milena { binary: PathBuf, variables: Variables },
     /// The JVM's binary, Kafka's jars, and options of the JVM beside the shipped ones.
-    Kafka { java: PathBuf, class_path: String, options: &'static [&'static str] },
+    Kafka { java: PathBuf, class_path: String, options: &'static [&'static str], variables: Variables },
 }
+
+/// More environment variables of a broker.
+type Variables = Vec<(&'static str, PathBuf)>;
 
 impl Program {
     /// Milena's release binary.
     pub(crate) fn milena(binary: &Path) -> Outcome<Self> {
         let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
-        Ok(Self::Milena { binary })
+        Ok(Self::Milena { binary, variables: Vec::new() })
     }
 
     /// The Apache Kafka of the compatibility tests.
@@ -59,12 +62,19 @@ impl Program {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let java = std::env::split_paths(&path).map(|dir| dir.join("java")).find(|java| java.is_file());
         let java = java.ok_or("no java in PATH: run `cargo xtask tools` first")?.canonicalize()?;
-        Ok(Self::Kafka { java, class_path: format!("{}/*", libs.display()), options })
+        Ok(Self::Kafka { java, class_path: format!("{}/*", libs.display()), options, variables: Vec::new() })
+    }
+
+    pub(super) fn with_variables(&self, all: Variables) -> Self {
+        let mut program = self.clone();
+        let (Self::Milena { variables, .. } | Self::Kafka { variables, .. }) = &mut program;
+        *variables = all;
+        program
     }
 
     pub(crate) fn executable(&self) -> &Path {
         match self {
-            Self::Milena { binary } => binary,
+            Self::Milena { binary, .. } => binary,
             Self::Kafka { java, .. } => java,
         }
     }
@@ -76,6 +86,8 @@ impl Program {
 
     fn command_on(&self, cores: &str, class: &str) -> Command {
         let mut command = pinned::command(cores, self.executable());
+        let (Self::Milena { variables, .. } | Self::Kafka { variables, .. }) = self;
+        command.envs(variables.iter().cloned());
         if let Self::Kafka { class_path, options, .. } = self {
             command.args(JVM_AS_SHIPPED).args(*options).args(["-cp", class_path, class]);
         }

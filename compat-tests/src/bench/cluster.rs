@@ -31,6 +31,7 @@ pub(super) const WIDE: Load = Load {
     library: Library::Librdkafka,
     topic: "wide",
     partitions: 100,
+    configs: &[],
     rate: 2000,
     record_bytes: 1000,
     producers: 1,

@@ -1,6 +1,6 @@
 //! W90: three nodes under a load that people run. Brokers and Java's clients share both cores.
 //!
-//! Each program gets one cluster with two listeners. The clients use each in turn, and the replicas fetch without TLS.
+//! Each program gets one cluster with two listeners and three topics. The loads take turns, and the replicas fetch without TLS.
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +11,17 @@ use super::{
     machine, measure,
     report::{Contender, Metric},
     runs::Runs,
+    slow_disk::SlowDisk,
     steady::{Clients, Library, Load, Step, TLS},
+    syncs::{self, EACH_RECORD},
     warm_up::{self, Cost},
 };
 use crate::{Outcome, bench::shell::say};
 
 const NODES: usize = 3;
 const LOW_RATE: u32 = 1_000;
-const READING_SECONDS: f64 = 5.0;
-const WARM_UP_READING_SECONDS: f64 = 20.0;
+const READING_SECONDS: f64 = 60.0;
+const WARM_UP_READING_SECONDS: f64 = 10.0;
 const WARM_UP_LIMIT: Duration = Duration::from_mins(8);
 /// How long the clients' JVMs warm up before Milena is measured.
 const CLIENTS_WARM_UP: Duration = Duration::from_secs(80);
@@ -30,32 +32,50 @@ const SEARCH_STEP_SECONDS: f64 = 4.0;
 
 /// Makes `SteadyLoad` name no partition for a record. The producer then uses its default partitioner.
 const STICKY: &str = "partitioner.ignore.keys=true";
+/// At the full rate, each partition rolls once or twice in a reading.
+const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "2097152");
 const PLAIN: Load = Load {
     id: "W90",
     library: Library::JavaOnBothCores,
     topic: "plain",
     partitions: 100,
+    configs: &[SMALL_SEGMENTS],
     rate: 5_000,
     record_bytes: 1000,
     producers: 1,
     groups: 0,
     settings: &[STICKY],
 };
-const LOADS: [Load; 2] = [PLAIN, Load { id: "W90/tls", topic: "encrypted", settings: &[STICKY, TLS], ..PLAIN }];
+const ENCRYPTED: Load = Load { id: "W90/tls", topic: "encrypted", settings: &[STICKY, TLS], ..PLAIN };
+const SYNCED: Load = Load { id: "W90/synced", topic: "synced", configs: &[SMALL_SEGMENTS, EACH_RECORD], ..PLAIN };
+const LOADS: [Load; 3] = [PLAIN, ENCRYPTED, SYNCED];
+/// The id of each reading, its place in [`LOADS`], and its rate.
+const READINGS: [(&str, usize, u32); 5] = [
+    (PLAIN.id, 0, PLAIN.rate),
+    ("W90/low", 0, LOW_RATE),
+    (ENCRYPTED.id, 1, PLAIN.rate),
+    (SYNCED.id, 2, PLAIN.rate),
+    ("W90/synced/slow", 2, PLAIN.rate),
+];
 
 pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     let Growth { runs, contender, program, rounds } = growth;
-    let nodes = Broker::start_on_both_cores(program, &runs.dir.join(format!("{contender:?}")), NODES)?;
+    let (disk, dir) = (SlowDisk::new(&runs.dir)?, runs.dir.join(format!("{contender:?}")));
+    let nodes = Broker::start_on_both_cores(&disk.under(program), &dir, NODES)?;
     let mut clients = LOADS.iter().map(|load| Clients::start(runs, &nodes, load)).collect::<Outcome<Vec<_>>>()?;
     warm_up(runs, *contender, &nodes, &mut clients)?;
 
-    for (load, clients) in LOADS.iter().zip(&mut clients) {
-        for (id, rate) in [(load.id, load.rate), (&*format!("{}/low", load.id).leak(), LOW_RATE)] {
-            (0..*rounds).try_for_each(|_| reading(runs, *contender, &nodes, clients, (id, rate)))?;
-        }
+    for (workload, load, rate) in (0..*rounds).flat_map(|_| READINGS) {
+        disk.read(runs, *contender, workload, |runs| step(runs, &mut clients[load], rate, READING_SECONDS))?;
+        let resident = nodes.iter().map(|node| Ok(measure::footprint_of(node.pid())?.resident_megabytes));
+        let metric = Metric { workload, name: "memory of all brokers", unit: "MB resident" };
+        runs.report.add(*contender, None, metric, resident.sum::<Outcome<f64>>()?);
     }
+    let metric = Metric { workload: SYNCED.id, name: "a bare fdatasync", unit: "ms" };
+    runs.report.add(*contender, None, metric, syncs::bare_sync_ms(&runs.dir)?);
+
     // Last, because an overload may leave the cluster disturbed.
-    for (load, clients) in LOADS.iter().zip(&mut clients) {
+    for (load, clients) in [PLAIN, ENCRYPTED].iter().zip(&mut clients) {
         let workload = format!("{}/highest", load.id).leak();
         let rate = highest_rate(runs, clients)?;
         runs.report.add(
@@ -72,7 +92,8 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
 fn warm_up(runs: &mut Runs, contender: Contender, nodes: &[Broker], clients: &mut [Clients]) -> Outcome {
     if contender != Contender::Milena {
         let read = |_: &mut Runs, id: &str| {
-            let step = clients[usize::from(id != PLAIN.id)].step(PLAIN.rate, WARM_UP_READING_SECONDS)?;
+            let load = LOADS.iter().position(|load| load.id == id).ok_or("no such load")?;
+            let step = clients[load].step(PLAIN.rate, WARM_UP_READING_SECONDS)?;
             Ok(Cost::of(&step.brokers, step.records / 1e6, "µs/record"))
         };
         return warm_up::run(runs, nodes, &LOADS.map(|load| load.id), WARM_UP_LIMIT, read, |_| Ok(()));
@@ -92,26 +113,6 @@ fn step(runs: &Runs, clients: &mut Clients, rate: u32, seconds: f64) -> Outcome<
         machine::prime_memory(&runs.dir, bytes as u64)?;
     }
     clients.step(rate, seconds)
-}
-
-fn reading(
-    runs: &mut Runs,
-    contender: Contender,
-    nodes: &[Broker],
-    clients: &mut Clients,
-    (workload, rate): (&'static str, u32),
-) -> Outcome {
-    let mut read = step(runs, clients, rate, READING_SECONDS)?;
-    // One pause of the machine is no overload.
-    if read.is_overloaded() {
-        read = step(runs, clients, rate, READING_SECONDS)?;
-    }
-    read.record(runs, contender, workload);
-
-    let resident = nodes.iter().map(|node| Ok(measure::footprint_of(node.pid())?.resident_megabytes));
-    let metric = Metric { workload, name: "memory of all brokers", unit: "MB resident" };
-    runs.report.add(contender, None, metric, resident.sum::<Outcome<f64>>()?);
-    Ok(())
 }
 
 /// A rate fails only if it fails twice.

@@ -1,9 +1,6 @@
 //! The floors of W1, W6 and W43: the CPU time of `compat-tests/c/floor.c`, which only copies between a socket and a file.
 
-use std::{
-    fs,
-    process::{Command, Stdio},
-};
+use std::{fs, process::Stdio};
 
 use super::{
     machine, pinned,
@@ -13,7 +10,7 @@ use super::{
 };
 use crate::{
     Outcome,
-    bench::shell::{empty_dir, run, say, workspace},
+    bench::shell::{compile, empty_dir, say},
 };
 
 pub(super) const WORKLOADS: [&str; 3] = ["W1", "W6", "W43"];
@@ -22,8 +19,7 @@ pub(super) const WORKLOADS: [&str; 3] = ["W1", "W6", "W43"];
 pub(super) fn measure(runs: &mut Runs, round: u32, wanted: &[&str]) -> Outcome {
     let dir = runs.dir.join("floor");
     empty_dir(&dir)?;
-    let (program, source) = (dir.join("floor"), workspace().join("compat-tests/c/floor.c"));
-    run(Command::new("cc").args(["-Wall", "-Wextra", "-Werror", "-O2", "-o"]).args([&program, &source]))?;
+    let program = compile("floor", &dir, &[])?;
 
     let bytes = runs.bytes_of(&workload::named("W1")?.job);
     let copy = |direction: &str| -> Outcome<f64> {

@@ -1,5 +1,5 @@
 //! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
-//! and so do W19, W36 and W50 to W90.
+//! and so do W19, W36 and W50 to W92.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{Outcome, bench::shell::say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 24] = [
+pub(crate) const ALL: [(&str, &str, Measure); 26] = [
     ("W19", "from the start of one and of three nodes to a group's first record", super::first_record::run),
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
@@ -42,6 +42,8 @@ pub(crate) const ALL: [(&str, &str, Measure); 24] = [
     ("W73", "the cut-over of 1,000 idle partitions", super::mirroring::cut_over),
     ("W80", "a scrub, and a light load beside it", super::scrubbing::cost),
     ("W90", "three nodes and Java's clients on both cores", super::comparison::run),
+    ("W91", "one node syncs each record of 100 partitions", super::syncs::many_partitions),
+    ("W92", "a synced topic beside one that gets gigabytes", super::syncs::beside_a_writer),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.

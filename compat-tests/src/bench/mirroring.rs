@@ -16,7 +16,7 @@ use super::{
     brokers::{Broker, Program},
     client,
     growth::Growth,
-    link::Link,
+    link::{self, Link},
     machine, measure, pinned,
     report::{Contender, Metric},
     usage::Usage,
@@ -48,10 +48,18 @@ struct Shape {
     records: u64,
     record_bytes: u64,
     settings: &'static [(&'static str, &'static str)],
+    /// Whether the source also listens at the far end of the long link.
+    is_far: bool,
 }
 
-const GIGABYTE: Shape =
-    Shape { topics: 1, partitions: 16, records: 1_000_000, record_bytes: 1000, settings: workload::BULK };
+const GIGABYTE: Shape = Shape {
+    topics: 1,
+    partitions: 16,
+    records: 1_000_000,
+    record_bytes: 1000,
+    settings: workload::BULK,
+    is_far: false,
+};
 /// Each record goes to a random partition.
 const WIDE: Shape = Shape {
     topics: 1,
@@ -59,13 +67,15 @@ const WIDE: Shape = Shape {
     records: 20_000,
     record_bytes: 100,
     settings: &[("sticky.partitioning.linger.ms", "0")],
+    is_far: false,
 };
 
 /// W70
 pub(super) fn over_a_link(growth: &mut Growth<'_>) -> Outcome {
+    let _relay = link::start_relay(&growth.runs.dir)?;
     for (id, partitions) in [("W70/1", 1), ("W70/16", 16)] {
-        rounds(growth, Shape { partitions, ..GIGABYTE }, |growth, source| {
-            let link_rate = Link::capacity(if growth.runs.quick { 50 } else { 500 })?;
+        rounds(growth, Shape { partitions, is_far: true, ..GIGABYTE }, |growth, source| {
+            let link_rate = Link::capacity(if growth.runs.quick { 50 } else { 400 })?;
             let target = source.start_target(growth)?;
             let seconds = source.mirror(growth, &target, source.link.far())?.seconds;
             source.verify(growth, target)?;
@@ -108,7 +118,8 @@ fn mirror_maker(growth: &mut Growth<'_>, source: &Source) -> Outcome {
     needs_program(&jars)?;
     let class_path = format!("{}/*", jars.display());
     // The heap of `connect-mirror-maker.sh`.
-    let program = Program::Kafka { java: client::java()?.0, class_path, options: &["-Xms256M", "-Xmx2G"] };
+    let program =
+        Program::Kafka { java: client::java()?.0, class_path, options: &["-Xms256M", "-Xmx2G"], variables: Vec::new() };
     let target = source.start_target(growth)?;
     pinned::move_threads(target.pid(), pinned::CLIENT_CORE)?;
 
@@ -266,7 +277,7 @@ struct Copied {
     peak_megabytes: f64,
 }
 
-/// A node with a backlog. It also listens at the far end of a slow link.
+/// A node with a backlog.
 struct Source {
     broker: Broker,
     link: Link,
@@ -276,8 +287,9 @@ struct Source {
 
 impl Source {
     fn fill(growth: &Growth<'_>, shape: Shape) -> Outcome<Self> {
-        let (link, dir) = (Link::start()?, growth.runs.dir.join("source"));
-        let broker = Broker::start_cluster_with(growth.program, &dir, 1, |it| Ok(link.properties(it)))?.remove(0);
+        let (link, dir) = (Link::new(), growth.runs.dir.join("source"));
+        let properties = |listeners: &str| Ok(if shape.is_far { link.properties(listeners) } else { String::new() });
+        let broker = Broker::start_cluster_with(growth.program, &dir, 1, properties)?.remove(0);
 
         let job = workload::fill(shape.record_bytes, shape.settings);
         let topics: Vec<_> = (0..shape.topics).map(|index| format!("backlog-{index}")).collect();

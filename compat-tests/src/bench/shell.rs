@@ -36,3 +36,11 @@ pub(super) fn empty_dir(dir: &Path) -> Outcome {
     }
     Ok(fs::create_dir_all(dir)?)
 }
+
+/// Compiles `compat-tests/c/<name>.c` into `dir`, and returns the result's path.
+pub(super) fn compile(name: &str, dir: &Path, options: &[&str]) -> Outcome<PathBuf> {
+    let (source, compiled) = (workspace().join(format!("compat-tests/c/{name}.c")), dir.join(name));
+    let mut compiler = Command::new("cc");
+    run(compiler.args(["-Wall", "-Wextra", "-Werror", "-O2", "-o"]).args([&compiled, &source]).args(options))?;
+    Ok(compiled)
+}

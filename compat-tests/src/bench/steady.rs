@@ -47,6 +47,8 @@ pub(super) struct Load {
     pub(super) topic: &'static str,
     /// The partitions of each topic.
     pub(super) partitions: i32,
+    /// The configs of each topic.
+    pub(super) configs: &'static [(&'static str, &'static str)],
     /// Records a second, of all producers together.
     pub(super) rate: u32,
     pub(super) record_bytes: usize,
@@ -59,11 +61,12 @@ pub(super) struct Load {
 
 /// W47 and W61 measure the latency of this load. Its client sleeps between records. The client of W8 spins, so it would
 /// starve the reader or the S3 server on the same core.
-const LIGHT: Load = Load {
+pub(super) const LIGHT: Load = Load {
     id: "light",
     library: Library::Librdkafka,
     topic: "light",
     partitions: 1,
+    configs: &[],
     rate: 1000,
     record_bytes: 100,
     producers: 1,
@@ -81,7 +84,7 @@ impl Load {
     /// Creates its topics, unless they exist.
     pub(super) fn create_topics(&self, nodes: &[Broker]) -> Outcome {
         let names: Vec<_> = (0..self.groups.max(1)).map(|index| format!("{}-{index}", self.topic)).collect();
-        wire::create_topics(nodes[0].cluster(), &names, self.partitions, &[])
+        wire::create_topics(nodes[0].cluster(), &names, self.partitions, self.configs)
     }
 }
 
@@ -103,6 +106,8 @@ pub(super) struct Step {
     /// From producer to consumer.
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
+    p999_ms: f64,
+    max_ms: f64,
     pub(super) brokers: Spent,
     pub(super) clients: Spent,
 }
@@ -141,14 +146,17 @@ impl Clients {
         let (clients, brokers) = (Usage::of(&[self.program.pid()])?, Usage::of(&self.nodes)?);
 
         let answer = self.program.ask(&format!("{rate} {records}"))?;
-        let (p50_us, p99_us) = answer.split_once(' ').ok_or("the client failed")?;
+        let times_ms = answer.split(' ').map(|us| Ok(us.parse::<f64>()? / 1e3)).collect::<Outcome<Vec<_>>>()?;
+        let [p50_ms, p99_ms, p999_ms, max_ms] = times_ms[..] else { return Err("the client failed".into()) };
 
         Ok(Step {
             records,
             planned_seconds,
             is_shared: self.is_shared,
-            p50_ms: p50_us.parse::<f64>()? / 1e3,
-            p99_ms: p99_us.parse::<f64>()? / 1e3,
+            p50_ms,
+            p99_ms,
+            p999_ms,
+            max_ms,
             brokers: brokers.spent()?,
             clients: clients.spent()?,
         })
@@ -188,9 +196,10 @@ impl Step {
     pub(super) fn record(&self, runs: &mut Runs, contender: Contender, workload: &'static str) {
         let (brokers, clients) = (self.brokers.percent_of_a_core(), self.clients.percent_of_a_core());
         say(&format!(
-            "{workload} {contender:?}: brokers {brokers:.0} %, clients {clients:.0} % of a core, p50 {:.1} ms, p99 {:.1} ms{}",
+            "{workload} {contender:?}: brokers {brokers:.0} %, clients {clients:.0} % of a core, p50 {:.1} ms, p99 {:.1} ms, at most {:.1} ms{}",
             self.p50_ms,
             self.p99_ms,
+            self.max_ms,
             if self.is_overloaded() { ": overloaded" } else { "" }
         ));
 
@@ -199,6 +208,8 @@ impl Step {
         add("outside the kernel", "% of their CPU", self.brokers.percent_outside_the_kernel());
         add("producer to consumer p50", "ms", self.p50_ms);
         add("producer to consumer p99", "ms", self.p99_ms);
+        add("producer to consumer p99.9", "ms", self.p999_ms);
+        add("producer to consumer maximum", "ms", self.max_ms);
         add("voluntary switches", "per record", self.if_sustained(self.brokers.voluntary_switches / self.records));
         add("preemptions", "per record", self.if_sustained(self.brokers.preemptions / self.records));
         add("client CPU", "% of a core", clients);
@@ -258,8 +269,8 @@ mod tests {
     fn a_full_core_or_late_records_are_an_overload() {
         let cost = |cpu_seconds, seconds, p50_ms| {
             let (brokers, clients) = (Spent { seconds, cpu_seconds, ..Spent::default() }, Spent::default());
-            let step =
-                Step { records: 1e4, planned_seconds: 10.0, is_shared: false, p50_ms, p99_ms: 500.0, brokers, clients };
+            let (records, planned_seconds, is_shared, [p99_ms, p999_ms, max_ms]) = (1e4, 10.0, false, [500.0; 3]);
+            let step = Step { records, planned_seconds, is_shared, p50_ms, p99_ms, p999_ms, max_ms, brokers, clients };
             Some(step.microseconds_per_record()).filter(|cost| cost.is_finite())
         };
         assert_eq!(cost(8.0, 10.1, 7.0), Some(800.0));

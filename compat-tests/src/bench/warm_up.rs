@@ -112,7 +112,8 @@ pub(super) fn warmed_by(workload: &str) -> &str {
     match workload {
         "W42" | "W46" => "W40",
         "W24/W8" => "W8",
-        _ => workload.trim_end_matches("/low").trim_end_matches("/highest"),
+        "W92/half" | "W92/full" => "W92",
+        _ => workload.trim_end_matches("/slow").trim_end_matches("/low").trim_end_matches("/highest"),
     }
 }
 

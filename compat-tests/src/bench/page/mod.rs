@@ -150,14 +150,15 @@ impl Results {
     }
 
     /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. W17 to W19 need no warm-up,
-    /// and W30 to W34 lack one.
+    /// the link limits W53, and W30 to W34 lack one.
     fn is_warm(&self, workload: &str) -> bool {
         let run = self.runs.iter().find(|run| run.workloads.contains(workload));
         let curve = run.and_then(|run| warm_up::curve_of(&run.warm_ups, workload));
         let compilers = self.figures_of(workload).find(|figure| figure.metric == "JIT compilers");
         let compilers = compilers.and_then(|figure| figure.kafka?.median());
         if curve.is_none() && compilers.is_none() {
-            return workload.starts_with("W19") || !growth::ALL.iter().any(|(id, ..)| workload.starts_with(id));
+            let needs_none = ["W19", "W53"].iter().any(|id| workload.starts_with(id));
+            return needs_none || !growth::ALL.iter().any(|(id, ..)| workload.starts_with(id));
         }
         curve.is_none_or(Curve::is_warm) && compilers.is_none_or(|percent| percent <= COMPILERS_PERCENT_MAX)
     }

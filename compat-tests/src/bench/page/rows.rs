@@ -20,6 +20,10 @@ const GROWTH: (&str, &str) = ("CPU of all brokers", "times the usual size's");
 const GIGABYTE: (&str, &str) = ("broker CPU", "s/GB");
 const P50: (&str, &str) = ("producer to consumer p50", "ms");
 const P99: (&str, &str) = ("producer to consumer p99", "ms");
+const P999: (&str, &str) = ("producer to consumer p99.9", "ms");
+const MAXIMUM: (&str, &str) = ("producer to consumer maximum", "ms");
+const BARE_SYNC: (&str, &str) = ("the longest bare fdatasync", "ms");
+const METADATA: (&str, &str) = ("the longest metadata change", "ms");
 const RATE: (&str, &str) = ("highest rate", "per second");
 const THROUGHPUT: (&str, &str) = ("throughput", "MB/s");
 const REQUEST: (&str, &str) = ("broker CPU", "µs/request");
@@ -40,6 +44,7 @@ pub(super) const CHARTS: [Chart; 2] = [
         rows: &[
             row("W90", CORE, "3 nodes, 5,000 records/s: CPU"),
             row("W90/tls", CORE, "3 nodes, the same with TLS: CPU"),
+            row("W90/synced", CORE, "3 nodes, a sync for each write: CPU"),
             row("W90", P99, "3 nodes: producer to consumer, p99"),
             row("W90", ALL_MEMORY, "3 nodes: memory"),
             row("W1", GIGABYTE, "1 node: CPU to receive large batches"),
@@ -69,15 +74,38 @@ pub(super) const TABLE: &[Row] = &[
     row("W90", CORE, "5,000 records/s"),
     row("W90", ALL_MEMORY, ""),
     row("W90", P99, ""),
+    row("W90", P999, ""),
+    row("W90", MAXIMUM, ""),
     row("W90/tls", CORE, "the same with TLS"),
     row("W90/tls", ALL_MEMORY, ""),
     row("W90/tls", P99, ""),
     row("W90/low", CORE, "1,000 records/s"),
     row("W90/low", P99, ""),
-    row("W90/tls/low", CORE, "the same with TLS"),
-    row("W90/tls/low", P99, ""),
     row("W90/highest", RATE, "records with a p99 below 100 ms"),
     row("W90/tls/highest", RATE, "the same with TLS"),
+    heading("A sync before each acknowledgement"),
+    row("W90/synced", CORE, "W90 with `flush.messages=1`"),
+    row("W90/synced", P50, ""),
+    row("W90/synced", P99, ""),
+    row("W90/synced", P999, ""),
+    row("W90/synced", MAXIMUM, ""),
+    row("W90/synced", ("a bare fdatasync", "ms"), "the idle disk"),
+    row("W90/synced/slow", CORE, "each sync takes 2 ms more"),
+    row("W90/synced/slow", P50, ""),
+    row("W90/synced/slow", P99, ""),
+    row("W91", P99, "one node, 2,000 records/s to 100 partitions"),
+    row("W91", ("threads started", "per second"), ""),
+    row("W91/slow", P99, "each sync takes 2 ms more"),
+    row("W92", P99, "one node, 200 records/s"),
+    row("W92", METADATA, ""),
+    row("W92/half", P99, "beside a writer at half the device's rate"),
+    row("W92/half", METADATA, ""),
+    row("W92/half", BARE_SYNC, ""),
+    row("W92/half", THROUGHPUT, "that writer"),
+    row("W92/full", P99, "beside a writer at full speed"),
+    row("W92/full", METADATA, ""),
+    row("W92/full", BARE_SYNC, ""),
+    row("W92/full", THROUGHPUT, "that writer"),
     heading("Three nodes on one core"),
     row("W41/low", CORE, "one partition, 100 records/s"),
     row("W41/java/low", CORE, "the same with Java clients"),
@@ -166,6 +194,8 @@ pub(super) const TABLE: &[Row] = &[
     heading("Replication at 50 ms"),
     row("W53/1", THROUGHPUT, "one partition"),
     row("W53/16", THROUGHPUT, "16 partitions"),
+    row("W53/1/tuned", THROUGHPUT, "one partition, socket buffers of -1, fetches of 10 MiB"),
+    row("W53/16/tuned", THROUGHPUT, "the same with 16 partitions"),
     row("W53/16/fetchers", THROUGHPUT, "16 partitions, `num.replica.fetchers=4`"),
     heading("Many brokers"),
     row("W54/6", ("CPU of one broker", "% of a core"), "6 idle brokers"),
@@ -230,7 +260,9 @@ const fn row(workload: &'static str, metric: (&'static str, &'static str), label
 
 /// Whether a metric only explains the others, so that neither broker wins it.
 pub(super) fn is_neutral(metric: &str) -> bool {
-    ["client CPU", "CPU in overload", "outside the kernel", "not in the page cache"].contains(&metric)
+    let of_the_machine = ["a bare fdatasync", "the device alone", "not in the page cache"];
+    ["client CPU", "CPU in overload", "outside the kernel", "syncs"].contains(&metric)
+        || of_the_machine.contains(&metric)
 }
 
 pub(super) fn is_more_better(metric: &str) -> bool {
