@@ -21,7 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { MTU = 1500, PACKETS_MAX = 65536, SOURCE_AT = 12, DESTINATION_AT = 16, ADDRESS_BYTES = 4 };
+enum { MTU = 1500, PACKETS_MAX = 32000, SOURCE_AT = 12, DESTINATION_AT = 16, ADDRESS_BYTES = 4 };
 /* The relay sleeps this long when it has no work, so that it does not wake for each packet. */
 static const struct timespec PAUSE = {0, 200000};
 

@@ -68,7 +68,9 @@ fn read_first_record(started: Instant, servers: &str, pids: Vec<u32>) -> Outcome
 
     let consumer: BaseConsumer = config.set("group.id", "shop").set("auto.offset.reset", "earliest").create()?;
     consumer.subscribe(&[TOPIC])?;
-    consumer.poll(PATIENCE).ok_or("no record has arrived")??;
+    // A rebalance ends a poll too.
+    let mut polls = std::iter::repeat_with(|| consumer.poll(PATIENCE)).take_while(|_| started.elapsed() < PATIENCE);
+    polls.find_map(std::convert::identity).ok_or("no record has arrived")??;
     let milliseconds = started.elapsed().as_secs_f64() * 1e3;
 
     let memories = pids.into_iter().map(|pid| Ok(measure::footprint_of(pid)?.resident_megabytes));

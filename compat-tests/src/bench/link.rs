@@ -34,7 +34,7 @@ const READING_MAX: Duration = Duration::from_secs(8);
 /// Partitions, and their megabytes together.
 const SIZES: [(i32, u64); 2] = [(1, 400), (16, 400)];
 /// What an operator of Kafka sets for a long link.
-const TUNED: &str = "socket.send.buffer.bytes=-1\nsocket.receive.buffer.bytes=-1\nreplica.socket.receive.buffer.bytes=-1\n\
+pub(super) const TUNED: &str = "socket.send.buffer.bytes=-1\nsocket.receive.buffer.bytes=-1\nreplica.socket.receive.buffer.bytes=-1\n\
                      replica.fetch.max.bytes=10485760\n";
 const FETCHERS: &str = "num.replica.fetchers=4\n";
 /// The settings, and an id for each of the last sizes.
@@ -67,7 +67,7 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
 pub(super) fn start_relay(dir: &Path) -> Outcome<Dialogue> {
     let mut command = pinned::command(pinned::CLIENT_CORE, &compile("long_link", dir, &[])?);
     let mut relay = Dialogue::start(command.args(["milena-bench", NEAR, FAR, ONE_WAY_MS]))?;
-    relay.ask("ready?").map_err(|_| "the long link needs root and /dev/net/tun")?;
+    relay.ask("ready?").map_err(|_| "the relay of the long link has ended; it needs root and /dev/net/tun")?;
     Ok(relay)
 }
 

@@ -288,7 +288,8 @@ struct Source {
 impl Source {
     fn fill(growth: &Growth<'_>, shape: Shape) -> Outcome<Self> {
         let (link, dir) = (Link::new(), growth.runs.dir.join("source"));
-        let properties = |listeners: &str| Ok(if shape.is_far { link.properties(listeners) } else { String::new() });
+        let properties =
+            |listeners: &str| Ok(if shape.is_far { link.properties(listeners) + link::TUNED } else { String::new() });
         let broker = Broker::start_cluster_with(growth.program, &dir, 1, properties)?.remove(0);
 
         let job = workload::fill(shape.record_bytes, shape.settings);

@@ -69,41 +69,51 @@ pub(super) fn beside_a_writer(growth: &mut Growth<'_>) -> Outcome {
     let mut clients = warm_clients(growth, &nodes, &NARROW)?;
     let (address, dir) = (nodes[0].address(), growth.runs.dir.clone());
     let megabytes = if growth.runs.quick { 20 } else { NEIGHBOUR_MEGABYTES };
+    // First, because a machine may stall for a while after it has freed gigabytes.
+    (0..growth.rounds).try_for_each(|_| read(growth, &mut clients, &nodes[0], NARROW.id, READING_SECONDS, None))?;
+
     let device = device_rate(&dir, megabytes)?;
     growth.record("the device alone", "MB/s", &[(NARROW.id, vec![device])]);
     let seconds = f64::from(megabytes) / (device / 2.0) + 1.0;
-
-    let neighbours =
-        [(NARROW.id, 0, device), ("W92/half", megabytes, device / 2.0), ("W92/full", megabytes, f64::INFINITY)];
-    for (id, megabytes, rate) in (0..growth.rounds).flat_map(|_| neighbours) {
+    for (id, rate) in (0..growth.rounds).flat_map(|_| [("W92/half", device / 2.0), ("W92/full", f64::INFINITY)]) {
         wire::create_topic(nodes[0].cluster(), NEIGHBOUR, 1, &[])?;
         machine::write_back(&dir)?;
         machine::prime_memory(&dir, u64::from(megabytes) * 1_100_000)?;
-
-        let is_over = AtomicBool::new(false);
-        let (step, written, bare, metadata) = thread::scope(|scope| {
-            let writer = scope.spawn(|| write(address, megabytes, rate).map_err(|error| error.to_string()));
-            let bare = scope.spawn(|| longest_ms(&is_over, bare_syncs(&dir)));
-            let metadata = scope.spawn(|| longest_ms(&is_over, metadata_changes(address)));
-            let (step, written) = (clients.step(NARROW.rate, seconds), writer.join());
-            is_over.store(true, Ordering::Relaxed);
-            (step, written, bare.join(), metadata.join())
-        });
-        step?.record(growth.runs, growth.contender, id);
-        let figures = [
-            ("throughput", "MB/s", written),
-            ("the longest bare fdatasync", "ms", bare),
-            ("the longest metadata change", "ms", metadata),
-        ];
-        for (name, unit, figure) in figures.into_iter().skip(usize::from(megabytes == 0)) {
-            growth.record(name, unit, &[(id, vec![figure.map_err(|_| "a thread has panicked")??])]);
-        }
+        read(growth, &mut clients, &nodes[0], id, seconds, Some((megabytes, rate)))?;
 
         wire::delete_topic(address, NEIGHBOUR)?;
         // The broker removes the files half a second later.
         sleep(Duration::from_secs(2));
     }
     nodes.into_iter().try_for_each(Broker::kill)
+}
+
+/// One reading of W92. `neighbour` has the megabytes and the rate of the other writer.
+fn read(
+    growth: &mut Growth<'_>,
+    clients: &mut Clients,
+    node: &Broker,
+    id: &'static str,
+    seconds: f64,
+    neighbour: Option<(u32, f64)>,
+) -> Outcome {
+    let (address, dir, is_over) = (node.address(), growth.runs.dir.clone(), AtomicBool::new(false));
+    let (step, written, bare, metadata) = thread::scope(|scope| {
+        let write = move |(megabytes, rate)| write(address, megabytes, rate).map_err(|error| error.to_string());
+        let writer = neighbour.map(|neighbour| scope.spawn(move || write(neighbour)));
+        let bare = scope.spawn(|| longest_ms(&is_over, bare_syncs(&dir)));
+        let metadata = scope.spawn(|| longest_ms(&is_over, metadata_changes(address)));
+        let (step, written) = (clients.step(NARROW.rate, seconds), writer.map(thread::ScopedJoinHandle::join));
+        is_over.store(true, Ordering::Relaxed);
+        (step, written, bare.join(), metadata.join())
+    });
+
+    step?.record(growth.runs, growth.contender, id);
+    let figures = [("the longest bare fdatasync", "ms", bare), ("the longest metadata change", "ms", metadata)];
+    for (name, unit, figure) in figures.into_iter().chain(written.map(|it| ("throughput", "MB/s", it))) {
+        growth.record(name, unit, &[(id, vec![figure.map_err(|_| "a thread has panicked")??])]);
+    }
+    Ok(())
 }
 
 fn warm_clients(growth: &mut Growth<'_>, nodes: &[Broker], load: &Load) -> Outcome<Clients> {
