@@ -1,7 +1,7 @@
 //! How fast a log is cleaned: `cargo run --release -p milena-storage --example clean -- DIRECTORY [keys] [value bytes] [overwrites] [records a batch] [codec]`.
 //!
 //! Writes every key so many times, in an order that is not theirs, and cleans the log once. What counts is the processor time of the one thread that cleans, beside the
-//! bytes of the segments that were cleaned: megabytes a second and core. W15 of the performance notes is 10,000,000 keys of 100 bytes, 10 times over.
+//! bytes of the segments that were cleaned: megabytes a second and core.
 
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a tool for those who measure")]
 
