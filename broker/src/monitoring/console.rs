@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_client::{Address, Settings, registry};
-use milena_config::{Listener, ServerConfig, of_listener};
+use milena_config::{Listener, ServerConfig, of_listener, sasl};
 use milena_console::{Cluster, Connect, Console, DEFAULT_LISTENER, Keys, Oidc, Protection, Schemas};
+use milena_net::rest;
 use milena_protocol::principal::Principal;
 use milena_server::node::Node;
 use milena_tls::Tls;
@@ -38,9 +39,10 @@ impl ConsolePort {
         let is_default = defaults == Defaults::Loopback;
         let Some(address) = value(config, LISTENER).or(is_default.then_some(DEFAULT_LISTENER)) else { return Ok(None) };
         let text = |key| value(config, key).unwrap_or_default().to_owned();
-        let (needs_login, unprefixed) = (is_secured(config), unprefixed_keys(config));
+        let (needs_login, mut unprefixed) = (is_secured(config), unprefixed_keys(config));
         let listener = choose_listener(config, needs_login)?;
         let mut own = of_listener(&config.static_config, &listener.name);
+        inherit_truststore(&mut unprefixed, config, listener);
         let prefixed = |reason| format!("console.{reason}");
         let keys = Keys {
             listener: address.to_owned(),
@@ -126,6 +128,19 @@ fn unprefixed_keys(config: &ServerConfig) -> BTreeMap<String, String> {
     keys.filter_map(|(key, value)| Some((key.strip_prefix("console.")?.to_owned(), value.clone()))).collect()
 }
 
+/// Lets the console trust its identity provider as the listener does, unless it has its own keys for that or asks another host.
+fn inherit_truststore(keys: &mut BTreeMap<String, String>, config: &ServerConfig, listener: &Listener) {
+    let Some(issuer) = keys.get("oidc.issuer").and_then(|issuer| rest::host(issuer.trim())) else { return };
+    // The start of the listener reports a wrong setting.
+    let Ok(server) = sasl::server(config, &listener.name) else { return };
+    let endpoint = server.jwks().map(|jwks| &jwks.endpoint).filter(|it| rest::host(&it.url).as_ref() == Some(&issuer));
+    if !keys.keys().any(|key| key.starts_with("oidc.ssl.truststore.")) {
+        let options = endpoint.into_iter().flat_map(milena_sasl::oauth::Endpoint::ssl_options);
+        let trust = options.filter(|(key, _)| key.starts_with("ssl.truststore."));
+        keys.extend(trust.map(|(key, value)| (format!("oidc.{key}"), value)));
+    }
+}
+
 /// The client keys for this node's own registry, if the node has one. That client logs in only as the console's user.
 fn own_registry_keys(
     config: &ServerConfig,
@@ -200,6 +215,31 @@ mod tests {
             assert_eq!(keys.contains_key("basic.auth.credentials.source"), has_password, "{listener}");
             assert!(!keys.contains_key("basic.auth.user.info"));
         }
+    }
+
+    #[test]
+    fn the_console_trusts_its_provider_as_the_listener_does() {
+        let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+                    ssl.truststore.location=ca ssl.keystore.location=node;";
+        let config = ServerConfig::from_properties([
+            ("listeners", "SASL_PLAINTEXT://:9092"),
+            ("inter.broker.listener.name", "SASL_PLAINTEXT"),
+            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config", jaas),
+            ("sasl.oauthbearer.jwks.endpoint.url", "https://login.test/keys"),
+            ("sasl.oauthbearer.expected.issuer", "a"),
+            ("sasl.oauthbearer.expected.audience", "b"),
+        ])
+        .unwrap();
+        let stores = |lines: &str| {
+            let pairs = lines.split(' ').filter_map(|line| line.split_once('='));
+            let mut keys = pairs.map(|(key, value)| (format!("oidc.{key}"), value.to_owned())).collect();
+            inherit_truststore(&mut keys, &config, &config.listeners[0]);
+            keys.into_values().skip(1).collect::<Vec<_>>()
+        };
+        assert_eq!(stores("issuer=https://login.test/realm"), ["ca"]);
+        assert_eq!(stores("issuer=https://login.test ssl.truststore.location=own"), ["own"]);
+        assert!(stores("issuer=https://other.test").is_empty());
     }
 
     #[test]

@@ -43,13 +43,24 @@ impl Logins {
         let (scheme, credential) = header.trim().split_once(' ')?;
         let user = match scheme.to_ascii_lowercase().as_str() {
             "basic" => self.with_password(server, credential.trim()).await,
-            "bearer" => server.user_of_token(credential.trim(), self.node.now()),
+            "bearer" => self.with_token(server, credential.trim()).await,
             _ => None,
         };
         if user.is_none() {
             tokio::time::sleep(server.failure_delay()).await;
         }
         user
+    }
+
+    async fn with_token(&self, server: &Server, token: &str) -> Option<String> {
+        let user = || server.user_of_token(token, self.node.now());
+        if let Some(user) = user() {
+            return Some(user);
+        }
+        if server.lacks_key_of(token, self.node.now()) {
+            milena_net::identity_provider::await_keys(server).await;
+        }
+        user()
     }
 
     async fn with_password(&self, server: &Arc<Server>, credential: &str) -> Option<String> {

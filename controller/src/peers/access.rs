@@ -98,18 +98,25 @@ async fn authenticate(
     clock: &dyn Clock,
 ) -> io::Result<Principal> {
     let mut exchange = ServerExchange::new(Arc::clone(server));
+    let mut again = None;
     loop {
-        let frame = stream
-            .receive(server.receive_bytes_max().min(STRANGER_BYTES_MAX))
-            .await?
-            .ok_or(io::ErrorKind::UnexpectedEof)?;
-        let (image, now, may_block) = (Arc::clone(image), clock.now(), exchange.may_block());
-        let receive = move || (exchange.receive(frame, &image, now), exchange);
+        let frame = if let Some(frame) = again.take() {
+            frame
+        } else {
+            let received = stream.receive(server.receive_bytes_max().min(STRANGER_BYTES_MAX)).await?;
+            received.ok_or(io::ErrorKind::UnexpectedEof)?
+        };
+        let (image, now, may_block, copy) = (Arc::clone(image), clock.now(), exchange.may_block(), frame.clone());
+        let receive = move || (exchange.receive(copy, &image, now), exchange);
         // A slow disk under the keytab or the replay cache must not delay Raft.
         let step;
         (step, exchange) = if may_block { tokio::task::spawn_blocking(receive).await? } else { receive() };
         match step {
             ServerStep::Send(answer) => stream.send(&answer).await?,
+            ServerStep::AwaitKeys => {
+                milena_net::identity_provider::await_keys(server).await;
+                again = Some(frame);
+            }
             ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),
             ServerStep::Done { answer: None, session } => return Ok(session.principal),
             ServerStep::Done { answer: Some(answer), session } => {

@@ -5,47 +5,58 @@
 use std::error::Error;
 use std::time::{Duration, SystemTime};
 
+use milena_sasl::Server;
 use milena_sasl::oauth::{Endpoint, Failure};
-use milena_tls::{Configs, Role, Settings};
-use ureq::Body;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
 use ureq::http::Response;
 
-use crate::https;
+use crate::rest::Rest;
 
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a login waits for a fetch. It is longer than the default pause between two fetches.
+const WAIT_MAX: Duration = Duration::from_secs(15);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// The logins that may wait at once. Anybody can name an unknown key, so further ones are refused without a wait.
+static WAITING: Semaphore = Semaphore::const_new(256);
 
 /// Reads the file or sends a GET. With `request` (an `Authorization` header and a body) it sends a POST. Blocks.
 pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u8>, Box<dyn Error>> {
     if let Some(path) = endpoint.path() {
         return Ok(std::fs::read(path)?);
     }
-    let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).max_redirects(0).proxy(proxy(endpoint)?);
-    let configs = if endpoint.url.starts_with("http:") { None } else { Some(tls(endpoint)?) };
-    let agent = https::agent(config.http_status_as_error(false).build(), configs);
-    let mut response = match request {
-        None => agent.get(&endpoint.url).call()?,
-        Some((authorization, form)) => agent
-            .post(&endpoint.url)
-            .header("Authorization", authorization)
-            .header("Accept", "application/json")
-            .content_type("application/x-www-form-urlencoded")
-            .send(form)?,
-    };
-    let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+    // As in Kafka, the options cannot turn off the verification of the host, and do not choose protocols or cipher suites.
+    let mut stores = endpoint.ssl_options();
+    stores.retain(|key, _| key.starts_with("ssl.key") || key.starts_with("ssl.trust"));
+    let client = Rest::for_provider(&endpoint.url, (&stores, ""), &endpoint.jvm)?.within(TIMEOUT);
+
+    let (method, (authorization, form)) = (if request.is_some() { "POST" } else { "GET" }, request.unzip());
+    let sent = client.send(method, &endpoint.url, authorization, form, ANSWER_BYTES_MAX);
+    let response = sent.map_err(|reason| with_truststore(reason, "the JAAS option ssl.truststore.location"))?;
     match response.status().as_u16() {
-        status @ 400.. => Err(Failure::of_answer(status, &body.unwrap_or_default()).into()),
+        status @ 400.. => Err(Failure::of_answer(status, response.body()).into()),
         300..400 => Err(Failure { reason: redirect(&response), is_retriable: false }.into()),
-        _ => Ok(body?),
+        _ => Ok(response.into_body()),
     }
 }
 
-/// The proxy of the JVM options, which is for HTTPS only.
-fn proxy(endpoint: &Endpoint) -> Result<Option<ureq::Proxy>, Box<dyn Error>> {
-    let url: ureq::http::Uri = endpoint.url.parse()?;
-    let host = url.host().filter(|_| url.scheme_str() == Some("https"));
-    let proxy = host.and_then(|host| endpoint.jvm.https_proxy(host));
-    Ok(proxy.map(|(host, port)| ureq::Proxy::new(&format!("http://{host}:{port}"))).transpose()?)
+/// Waits for one fetch of the listener's keys, after a token has named an unknown one. Cancel-safe.
+pub async fn await_keys(server: &Server) {
+    let (Some(jwks), Ok(_turn)) = (server.jwks(), WAITING.try_acquire()) else { return };
+    let wanted = jwks.wanted_fetch();
+    let fetched = async {
+        while !jwks.has_fetched(wanted) {
+            sleep(LOOK_AGAIN).await;
+        }
+    };
+    // After the timeout the token is checked with the old keys.
+    _ = timeout(WAIT_MAX, fetched).await;
+}
+
+/// Adds the setting that names the provider's truststore, if the reason is about that store.
+pub fn with_truststore(reason: String, setting: &str) -> String {
+    if reason.contains("truststore") { format!("{reason}; set {setting}") } else { reason }
 }
 
 /// The wall clock, by which tokens expire.
@@ -53,16 +64,8 @@ pub(crate) fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }
 
-/// The stores that the options of the login module name. As in Kafka, these options cannot turn off the verification of
-/// the host, and do not choose protocols or cipher suites.
-fn tls(endpoint: &Endpoint) -> Result<Configs, milena_tls::Error> {
-    let mut options = endpoint.ssl_options();
-    options.retain(|key, _| key.starts_with("ssl.key") || key.starts_with("ssl.trust"));
-    Configs::load(&Settings::read_under(&options, &endpoint.jvm, Role::Https)?)
-}
-
 /// Names the target of a redirect without its query, which may contain a secret.
-fn redirect(response: &Response<Body>) -> String {
+fn redirect(response: &Response<Vec<u8>>) -> String {
     let location = response.headers().get("Location").and_then(|location| location.to_str().ok());
     let target = location.and_then(|location| location.split('?').next()).unwrap_or("another address");
     format!(

@@ -1,4 +1,4 @@
-//! A blocking client of a server that speaks JSON over HTTP. It follows no redirect and uses no proxy.
+//! A blocking client of a server that speaks JSON over HTTP. It follows no redirect.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,29 +6,32 @@ use std::time::Duration;
 
 use milena_sasl::JvmOptions;
 use milena_tls::{Configs, Role, Settings};
-use ureq::http::{Request, Uri};
-use ureq::{Agent, Error};
+use ureq::http::{Request, Response, Uri};
+use ureq::{Agent, AsSendBody, Body, Error, Proxy};
 
 use crate::https;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// For a whole request, from the lookup of the host to the end of the answer.
+/// The default for a whole request, from the lookup of the host to the end of the answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Sends requests, and reuses its connections.
-#[derive(Debug)]
+/// Sends requests. Its clones share their connections.
+#[derive(Clone, Debug)]
 pub struct Rest {
     agent: Agent,
     content_type: &'static str,
+    time: Duration,
+    /// The options that may name a proxy. Without them every connection is direct.
+    jvm: Option<JvmOptions>,
 }
 
 impl Rest {
     /// Without `tls` it refuses `https` addresses. `content_type` is that of the requests.
     pub fn new(tls: Option<Configs>, content_type: &'static str) -> Self {
-        let config = Agent::config_builder().timeout_global(Some(TIMEOUT)).timeout_connect(Some(CONNECT_TIMEOUT));
-        let config = config.max_idle_age(IDLE_TIME_MAX).max_redirects(0).proxy(None).http_status_as_error(false);
-        Self { agent: https::agent(config.build(), tls), content_type }
+        let config = Agent::config_builder().timeout_connect(Some(CONNECT_TIMEOUT)).max_idle_age(IDLE_TIME_MAX);
+        let config = config.max_redirects(0).proxy(None).http_status_as_error(false);
+        Self { agent: https::agent(config.build(), tls), content_type, time: TIMEOUT, jvm: None }
     }
 
     /// A client for these addresses. If one of them needs TLS, it reads the keys `ssl.*` that follow `prefix`.
@@ -45,11 +48,26 @@ impl Rest {
             properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
         let ssl = own.filter(|(key, _)| key.starts_with("ssl.")).collect();
         let load = || Configs::load(&Settings::read_under(&ssl, jvm, Role::Https)?);
-        let tls = urls.iter().any(|url| url.starts_with("https:")).then(load).transpose();
+        let tls = urls.iter().any(|url| !url.starts_with("http:")).then(load).transpose();
         Ok(Self::new(tls.map_err(|error| format!("{prefix}ssl.*: {error}"))?, content_type))
     }
 
-    /// Returns the status and the body of the answer.
+    /// The client of an identity provider. It sends forms, and uses the proxy of the JVM options for HTTPS.
+    ///
+    /// # Errors
+    /// Those of [`Rest::configured`].
+    pub fn for_provider(url: &str, keys: (&BTreeMap<String, String>, &str), jvm: &JvmOptions) -> Result<Self, String> {
+        let direct = Self::configured(&[url.to_owned()], keys, jvm, "application/x-www-form-urlencoded")?;
+        Ok(Self { jvm: Some(jvm.clone()), ..direct })
+    }
+
+    /// The same client with this time limit for each request.
+    #[must_use]
+    pub fn within(&self, time: Duration) -> Self {
+        Self { time, ..self.clone() }
+    }
+
+    /// Returns the answer with its whole body.
     ///
     /// # Errors
     /// There is no complete answer, or its body reaches `answer_bytes_max`.
@@ -60,20 +78,30 @@ impl Rest {
         authorization: Option<&str>,
         body: Option<&str>,
         answer_bytes_max: u64,
-    ) -> Result<(u16, Vec<u8>), String> {
-        let accepted = format!("{}, application/json", self.content_type);
+    ) -> Result<Response<Vec<u8>>, String> {
+        let own_type = Some(self.content_type).filter(|it| it.ends_with("+json"));
+        let accepted = own_type.map(|it| format!("{it}, ")).unwrap_or_default() + "application/json";
+        // A provider may know its keys only as `application/jwk-set+json`.
+        let accepted = if self.jvm.is_some() && body.is_none() { accepted + ", */*" } else { accepted };
         let mut request = Request::builder().method(method).uri(url).header("Accept", accepted);
         if let Some(authorization) = authorization {
             request = request.header("Authorization", authorization);
         }
 
         let sent = match body {
-            Some(body) => request.header("Content-Type", self.content_type).body(body).map(|it| self.agent.run(it)),
-            None => request.body(()).map(|it| self.agent.run(it)),
+            Some(body) => request.header("Content-Type", self.content_type).body(body).map(|it| self.run(it)),
+            None => request.body(()).map(|it| self.run(it)),
         };
-        let mut response = sent.map_err(|error| error.to_string())?.map_err(explained)?;
-        let body = response.body_mut().with_config().limit(answer_bytes_max).read_to_vec().map_err(explained)?;
-        Ok((response.status().as_u16(), body))
+        let (head, mut body) = sent.map_err(|error| error.to_string())?.map_err(explained)?.into_parts();
+        let body = body.with_config().limit(answer_bytes_max).read_to_vec().map_err(explained)?;
+        Ok(Response::from_parts(head, body))
+    }
+
+    fn run(&self, request: Request<impl AsSendBody>) -> Result<Response<Body>, Error> {
+        let host = request.uri().host().filter(|_| request.uri().scheme_str() == Some("https"));
+        let proxy = self.jvm.as_ref().zip(host).and_then(|(jvm, host)| jvm.https_proxy(host));
+        let proxy = proxy.map(|(host, port)| Proxy::new(&format!("http://{host}:{port}"))).transpose()?;
+        self.agent.run(self.agent.configure_request(request).timeout_global(Some(self.time)).proxy(proxy).build())
     }
 }
 

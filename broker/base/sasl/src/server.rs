@@ -12,8 +12,8 @@ use subtle::ConstantTimeEq as _;
 use crate::jaas::{JaasFile, Modules};
 use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{server::Acceptor, unusable};
-use crate::mechanism::Mechanism;
-use crate::oauth::{self, Jwks, Validator};
+use crate::mechanism::{Identity, Mechanism};
+use crate::oauth::{self, Jwks, Rejection, Validator};
 use crate::plain;
 use crate::scram::token_credentials::TokenCredentials;
 use crate::secret::Secret;
@@ -119,10 +119,25 @@ impl Server {
 
     /// The user of a token that OAUTHBEARER accepts, for a login outside of SASL. `now_ms` is the wall clock.
     pub fn user_of_token(&self, token: &str, now_ms: i64) -> Option<String> {
+        Some(self.check_token(token, now_ms)?.ok()?.user)
+    }
+
+    /// Whether a token is refused because the listener does not know its key.
+    pub fn lacks_key_of(&self, token: &str, now_ms: i64) -> bool {
+        matches!(self.check_token(token, now_ms), Some(Err(Rejection { reason: oauth::UNKNOWN_KEY, .. })))
+    }
+
+    fn check_token(&self, token: &str, now_ms: i64) -> Option<Result<Identity, Rejection>> {
         self.enabled.iter().find_map(|enabled| match &enabled.check {
-            Check::OAuthBearer(validator) => {
-                Some(validator.check(oauth::message(token).as_bytes(), now_ms).ok()?.ok()?.user)
-            }
+            Check::OAuthBearer(validator) => validator.check(oauth::message(token).as_bytes(), now_ms).ok(),
+            _ => None,
+        })
+    }
+
+    /// The claim that names the user in a signed token.
+    pub fn user_claim(&self) -> Option<&str> {
+        self.enabled.iter().find_map(|enabled| match &enabled.check {
+            Check::OAuthBearer(Validator::Signed(rules)) => Some(rules.user_claim.as_str()),
             _ => None,
         })
     }

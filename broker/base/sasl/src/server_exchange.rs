@@ -23,7 +23,7 @@ use milena_protocol::principal::Principal;
 use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
 use crate::kerberos::server::{Candidate, Step};
 use crate::mechanism::{Identity, Mechanism, Refusal};
-use crate::oauth::Rejection;
+use crate::oauth::{Rejection, UNKNOWN_KEY};
 use crate::plain;
 use crate::scram::random_text;
 use crate::scram::server::{Challenge, Lookup};
@@ -48,6 +48,8 @@ pub enum ServerStep {
     Send(Bytes),
     /// The frame is an ApiVersions request. Answer it and go on.
     ApiVersions,
+    /// The token names an unknown key. Wait for [`crate::oauth::Jwks::wanted_fetch`], and pass the same frame again. This happens at most once.
+    AwaitKeys,
     /// The peer has authenticated.
     Done {
         /// The last frame to send. GSSAPI has none if the frames are bare.
@@ -69,6 +71,7 @@ pub struct ServerExchange {
     server: Arc<Server>,
     previous: Option<Session>,
     state: State,
+    has_awaited_keys: bool,
 }
 
 enum State {
@@ -95,12 +98,12 @@ enum Progress {
 impl ServerExchange {
     /// For a new connection.
     pub fn new(server: Arc<Server>) -> Self {
-        Self { server, previous: None, state: State::VersionsOrHandshake }
+        Self { server, previous: None, state: State::VersionsOrHandshake, has_awaited_keys: false }
     }
 
     /// For a connection that authenticates again.
     pub fn renewing(server: Arc<Server>, previous: Session) -> Self {
-        Self { server, previous: Some(previous), state: State::Handshake }
+        Self { server, previous: Some(previous), state: State::Handshake, has_awaited_keys: false }
     }
 
     /// Whether the next frame may have no bytes: in GSSAPI, a client with bare frames confirms the server's token that way.
@@ -224,6 +227,13 @@ impl ServerExchange {
             frames::answer(head, &response.with_session_lifetime_ms(lifetime_ms))
         };
         match outcome {
+            Ok((_, Progress::Awaits(Awaited::Confirmation(Rejection { reason: UNKNOWN_KEY, .. }))))
+                if !self.has_awaited_keys =>
+            {
+                self.has_awaited_keys = true;
+                self.state = State::Messages { enabled, is_bare: head.is_none(), awaited: Awaited::First };
+                ServerStep::AwaitKeys
+            }
             Ok((message, Progress::Awaits(awaited))) => {
                 self.state = State::Messages { enabled, is_bare: head.is_none(), awaited };
                 ServerStep::Send(framed(message, None))

@@ -1,13 +1,20 @@
 //! The connectors of a Kafka Connect cluster, from the REST API of its workers.
 //!
-//! A worker tells everybody all configs, with their passwords. Only this module sees them: a [`Connector`] has none.
+//! A worker tells everybody all configs, with their passwords. Only this module sees them: the public fields of a [`Connector`] have none.
 
 mod secrets;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use milena_client::{Error, registry::escaped};
-use milena_net::rest;
+use milena_net::rest::{self, Rest};
 use milena_sasl::JvmOptions;
 use serde_json::Value;
 
@@ -24,6 +31,8 @@ const CHANGE_TIME: Duration = Duration::from_secs(30);
 pub struct Connect {
     service: Service,
     urls: Vec<String>,
+    /// The place in `urls` of the worker that has answered last.
+    first: Arc<AtomicUsize>,
 }
 
 pub(crate) struct Connector {
@@ -33,14 +42,40 @@ pub(crate) struct Connector {
     pub(crate) tasks: BTreeMap<i64, Status>,
     /// The consumer group of a sink.
     pub(crate) group: String,
-    /// Each key of the config, and its value if that cannot be a secret.
+    /// Each key of the config, and its value unless that may be a secret.
     pub(crate) config: BTreeMap<String, Option<String>>,
+    /// What the worker has sent, with all secrets.
+    answer: Value,
+}
+
+/// The state of a connector or a task, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    Failed,
+    Unassigned,
+    Restarting,
+    Unknown,
+    Stopped,
+    Paused,
+    Running,
+}
+
+impl State {
+    const ALL: [Self; 6] =
+        [Self::Failed, Self::Unassigned, Self::Restarting, Self::Stopped, Self::Paused, Self::Running];
+
+    fn parse(text: &str) -> Self {
+        Self::ALL.into_iter().find(|state| state.name().eq_ignore_ascii_case(text)).unwrap_or(Self::Unknown)
+    }
+
+    pub(crate) fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
 }
 
 /// How a connector or a task fares.
 pub(crate) struct Status {
-    /// Such as `RUNNING`.
-    pub(crate) state: String,
+    pub(crate) state: State,
     pub(crate) worker: String,
     pub(crate) error: Option<Exceptions>,
 }
@@ -48,7 +83,7 @@ pub(crate) struct Status {
 /// Why a connector or a task has failed.
 pub(crate) struct Exceptions {
     pub(crate) classes: String,
-    /// With their messages, which may quote records, but no value of the config. `None` if the secrets are unknown.
+    /// With their messages, which may quote records, but no secret of the config. `None` if the secrets are unknown.
     pub(crate) whole: Option<String>,
 }
 
@@ -75,21 +110,46 @@ impl Connect {
             return Err(format!("{PREFIX}url must have the form http[s]://HOST[:PORT][/PATH],…"));
         }
 
-        let service = Service::new(&urls, (properties, PREFIX), jvm, "application/json")?;
-        match value(properties, &format!("{PREFIX}{LOGIN}")) {
-            Some(login) if login.contains(':') => Ok(Some(Self { service: service.with_login(login), urls })),
-            Some(_) => Err(format!("{PREFIX}{LOGIN} must have the form USER:PASSWORD")),
-            None => Ok(Some(Self { service, urls })),
-        }
+        let service = Service::new(Rest::configured(&urls, (properties, PREFIX), jvm, "application/json")?);
+        let service = match value(properties, &format!("{PREFIX}{LOGIN}")) {
+            Some(login) if login.contains(':') => service.with_login(login),
+            Some(_) => return Err(format!("{PREFIX}{LOGIN} must have the form USER:PASSWORD")),
+            None => service,
+        };
+        Ok(Some(Self { service, urls, first: Arc::default() }))
     }
 
-    /// Returns all connectors, sorted by name.
+    /// Returns all connectors, sorted by their state and their name. They show only the values that cannot be secrets.
     pub(crate) async fn connectors(&self) -> Result<Vec<Connector>, Error> {
         let answer = self.send("GET", "/connectors?expand=status&expand=info", READ_TIME).await?;
         let all = answer.as_object().ok_or_else(|| failure("The answer is not that of Kafka Connect 2.3 or later."))?;
-        let mut connectors: Vec<_> = all.iter().map(|(name, answer)| Connector::read(name, answer)).collect();
-        connectors.sort_by(|one, other| one.name.cmp(&other.name));
+        let mut connectors: Vec<_> = all.iter().map(|(name, answer)| Connector::read(name, answer, None)).collect();
+        connectors.sort_by_cached_key(|it| (it.state(), it.name.clone()));
         Ok(connectors)
+    }
+
+    /// Returns the id of the Kafka cluster that the workers use.
+    pub(crate) async fn cluster_id(&self) -> Result<String, Error> {
+        Ok(self.send("GET", "/", READ_TIME).await?["kafka_cluster_id"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Returns the connector with only its secrets hidden, or the reason why these are unknown.
+    pub(crate) async fn reveal(&self, Connector { name, answer, .. }: &Connector) -> Result<Connector, &'static str> {
+        const NO_TYPES: &str = "The worker does not tell which of its keys are passwords.";
+        let config = Config::new(&answer["info"]["config"], None);
+        if config.names_provider() {
+            return Err("Its config names a config provider, so the console does not know all secrets.");
+        }
+
+        let mut passwords = BTreeSet::new();
+        for (prefix, class) in config.plugins().ok_or(NO_TYPES)? {
+            let keys = self.send("GET", &format!("/connector-plugins/{}/config", escaped(class)), READ_TIME).await;
+            for key in keys.ok().as_ref().and_then(Value::as_array).ok_or(NO_TYPES)? {
+                let (name, kind) = key["name"].as_str().zip(key["type"].as_str()).ok_or(NO_TYPES)?;
+                passwords.extend((kind == "PASSWORD").then(|| format!("{prefix}{name}")));
+            }
+        }
+        Ok(Connector::read(name, answer, Some(&passwords)))
     }
 
     pub(crate) async fn order(&self, name: &str, order: Order) -> Result<(), Error> {
@@ -102,13 +162,16 @@ impl Connect {
         self.send(method, &format!("/connectors/{}/{end}", escaped(name)), CHANGE_TIME).await.map(drop)
     }
 
-    /// Asks the first worker that answers. The worker's own message may repeat a config, so no error has it.
+    /// Asks the workers in turn, beginning with the one that has answered last. A worker's own message may repeat a config, so no error has it.
     async fn send(&self, method: &'static str, path: &str, time: Duration) -> Result<Value, Error> {
-        let mut reasons = Vec::new();
-        for url in &self.urls {
-            let body = (method != "GET").then(String::new);
+        let (mut reasons, first) = (Vec::new(), self.first.load(Ordering::Relaxed));
+        for index in (first..self.urls.len()).chain(0..first) {
+            let (url, body) = (&self.urls[index], (method != "GET").then(String::new));
             match self.service.send(method, &format!("{url}{path}"), body, time).await {
-                Ok((200..300, answer)) => return Ok(answer),
+                Ok((200..300, answer)) => {
+                    self.first.store(index, Ordering::Relaxed);
+                    return Ok(answer);
+                }
                 Ok((401 | 403, _)) => {
                     return Err(failure("The worker refuses the login in connect.basic.auth.user.info."));
                 }
@@ -122,18 +185,24 @@ impl Connect {
 }
 
 impl Connector {
-    fn read(name: &str, answer: &Value) -> Self {
-        let (config, status) = (Config::new(&answer["info"]["config"]), &answer["status"]);
+    /// The worst state of the connector and its tasks. Connect calls a connector running even if all its tasks have failed.
+    pub(crate) fn state(&self) -> State {
+        self.tasks.values().map(|task| task.state).fold(self.status.state, State::min)
+    }
+
+    /// `passwords` is that of [`Config::new`].
+    fn read(name: &str, answer: &Value, passwords: Option<&BTreeSet<String>>) -> Self {
+        let (config, status) = (Config::new(&answer["info"]["config"], passwords), &answer["status"]);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let read = |status: &Value| Status {
-            state: text(&status["state"]),
+            state: State::parse(&text(&status["state"])),
             worker: text(&status["worker_id"]),
             error: status["trace"]
                 .as_str()
                 .map(|trace| Exceptions { classes: classes_in(trace), whole: config.exceptions_in(trace) }),
         };
         let tasks = status["tasks"].as_array().into_iter().flatten();
-        let (config_values, own_group) = (config.public(), "consumer.override.group.id");
+        let (config_values, own_group) = (config.shown(), "consumer.override.group.id");
         Self {
             name: name.to_owned(),
             is_sink: status["type"] == "sink",
@@ -141,6 +210,7 @@ impl Connector {
             tasks: tasks.filter_map(|task| Some((task["id"].as_i64()?, read(task)))).collect(),
             group: config_values.get(own_group).cloned().flatten().unwrap_or_else(|| format!("connect-{name}")),
             config: config_values,
+            answer: answer.clone(),
         }
     }
 }

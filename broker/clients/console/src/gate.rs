@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     Cluster, Schemas,
+    kafka::rights::Rights,
     oidc::CALLBACK,
     pages,
     policy::{Entry, Policy},
@@ -161,10 +162,10 @@ impl Gate {
         }
 
         let response = self.show(request, route, fields, Some(&user), Rc::clone(&account)).await;
-        if account.pool.is_refused() && matches!(self.policy.entry, Entry::Login(_)) {
+        // Only the provider or the expiry ends a token's session. A broker may just lack the provider's newest key.
+        if account.pool.is_refused() && account.grant.is_none() && matches!(self.policy.entry, Entry::Login(_)) {
             self.sessions.borrow_mut().end(id);
-            let proof = if account.grant.is_some() { "token" } else { "password" };
-            return self.entrance(401, &here, &user, Some(&format!("The broker no longer accepts your {proof}.")));
+            return self.entrance(401, &here, &user, Some("The broker no longer accepts your password."));
         }
         response
     }
@@ -180,8 +181,20 @@ impl Gate {
         let (may_change, connect, job, servers) =
             (self.policy.may_change, self.policy.connect.as_ref(), &self.job, &self.servers);
         let may_change_schemas = self.schemas.as_ref().is_some_and(|schemas| schemas.allows_changes);
-        let visit =
-            Visit { request, route, fields, user, account, job, may_change, servers, may_change_schemas, connect };
+        let rights = Rights::default();
+        let visit = Visit {
+            request,
+            route,
+            fields,
+            user,
+            account,
+            job,
+            may_change,
+            servers,
+            may_change_schemas,
+            connect,
+            rights,
+        };
         if visit.is_post() && !may_change {
             return Response::text(403, "This console is read-only.\n");
         }
@@ -278,11 +291,14 @@ impl Gate {
     }
 }
 
+/// Returns the names and values of the cookies. Browsers send the oldest first.
+fn cookies(request: &Request) -> impl Iterator<Item = (&str, &str)> {
+    request.header("cookie").unwrap_or_default().split(';').filter_map(|cookie| cookie.trim().split_once('='))
+}
+
 /// Returns the value of a cookie, or an empty string.
 fn cookie_of<'a>(request: &'a Request, name: &str) -> &'a str {
-    let cookies = request.header("cookie").unwrap_or_default().split(';');
-    let found = cookies.filter_map(|cookie| cookie.trim().split_once('=')).find(|(candidate, _)| *candidate == name);
-    found.map_or("", |(_, value)| value)
+    cookies(request).find(|(candidate, _)| *candidate == name).map_or("", |(_, value)| value)
 }
 
 /// Returns the link to `next` if that is a page of the console, and otherwise the link to the overview.

@@ -14,6 +14,7 @@ mod connect;
 mod decoder;
 mod form;
 mod gate;
+mod health;
 mod kafka;
 mod oidc;
 mod pages;

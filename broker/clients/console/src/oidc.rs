@@ -9,7 +9,7 @@ mod provider;
 use std::{collections::BTreeMap, fmt, rc::Rc};
 
 use milena_http::Request;
-use milena_net::rest::is_private;
+use milena_net::rest::{Rest, is_private};
 use milena_sasl::{JvmOptions, oauth::openid::challenge};
 
 use crate::{
@@ -83,9 +83,8 @@ impl Oidc {
             Some(_) => return Err(format!("{PREFIX}token must be access or id")),
         };
 
-        let urls = std::slice::from_ref(&issuer);
         Ok(Some(Self {
-            service: Service::new(urls, (properties, PREFIX), jvm, "application/x-www-form-urlencoded")?,
+            service: Service::new(Rest::for_provider(&issuer, (properties, PREFIX), jvm)?),
             client_id: required("client.id")?,
             client_secret: get("client.secret"),
             parameters: form_urlencoded::parse(get("parameters").unwrap_or_default().as_bytes()).into_owned().collect(),
@@ -104,7 +103,7 @@ impl Oidc {
             ("client_id", &self.client_id),
             ("redirect_uri", &format!("{link}{CALLBACK}")),
             ("scope", &self.scope),
-            ("state", &derived("state", secret)),
+            ("state", &state_of(secret)),
             ("nonce", &derived("nonce", secret)),
             ("code_challenge", &challenge(&derived("verifier", secret))),
             ("code_challenge_method", "S256"),
@@ -117,7 +116,7 @@ impl Oidc {
     /// Checks what the browser brings back from the provider, and exchanges its code for tokens.
     pub(crate) async fn finish(&self, link: &str, secret: &str, answer: &Request) -> Result<Rc<Grant>, Failure> {
         let text = |name| answer.parameter(name).unwrap_or_default();
-        if secret.is_empty() || !is_same(&derived("state", secret), &text("state")) {
+        if secret.is_empty() || !is_same(&state_of(secret), &text("state")) {
             return Err(Failure::refused("this browser has not begun it, or it has taken too long"));
         }
         let provider = Provider::discover(self).await?;
@@ -151,6 +150,11 @@ fn now_ms() -> i64 {
 
 fn user_claim(listener: &Properties) -> &str {
     value(listener, &format!("oauthbearer.{USER_CLAIM}")).or_else(|| value(listener, USER_CLAIM)).unwrap_or("sub")
+}
+
+/// The value by which the provider's answer names its sign-in.
+pub(crate) fn state_of(secret: &str) -> String {
+    derived("state", secret)
 }
 
 /// No derived value reveals the secret or another value.

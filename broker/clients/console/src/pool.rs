@@ -15,6 +15,8 @@ use milena_net::SaslClient;
 use milena_sasl::{JvmOptions, Login, Opening};
 use tokio::time::timeout;
 
+use crate::kafka::rights::Known;
+
 const CLIENT_ID: &str = "milena-console";
 const CLIENT_AGE_MAX: Duration = Duration::from_mins(1);
 const IDLE_CLIENTS_MAX: usize = 6;
@@ -28,12 +30,16 @@ pub(crate) struct Pool {
     /// The idle clients, each with its creation time.
     idle: RefCell<Vec<(Instant, Client)>>,
     is_refused: Cell<bool>,
+    pub(crate) known: Cell<Known>,
+    /// The reads that a broker has denied since the user's last click, by their names.
+    denials: RefCell<BTreeMap<String, Error>>,
 }
 
 impl Pool {
     pub(crate) fn new(bootstrap: Vec<Address>, mut settings: Settings) -> Self {
         CLIENT_ID.clone_into(&mut settings.client_id);
-        Self { bootstrap: RefCell::new(bootstrap), settings, idle: RefCell::default(), is_refused: Cell::new(false) }
+        let (idle, is_refused, known, denials) = Default::default();
+        Self { bootstrap: RefCell::new(bootstrap), settings, idle, is_refused, known, denials }
     }
 
     /// Creates a pool for the same cluster whose clients log in as this user.
@@ -113,6 +119,31 @@ impl Pool {
             }
         };
         self.note(timeout(READ_TIME, attempts).await.unwrap_or_else(|_| Err(timed_out("The broker does not answer."))))
+    }
+
+    /// Runs `read`, unless a broker has denied the read of this name since the user's last click. Brokers log each denial.
+    pub(crate) async fn unless_denied<T>(
+        &self,
+        name: &str,
+        read: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.check_denial(name)?;
+        Box::pin(read).await.inspect_err(|error| self.note_denial(name, error))
+    }
+
+    pub(crate) fn check_denial(&self, name: &str) -> Result<(), Error> {
+        self.denials.borrow().get(name).cloned().map_or(Ok(()), Err)
+    }
+
+    /// Remembers the error of a read if it is a denial.
+    pub(crate) fn note_denial(&self, name: &str, error: &Error) {
+        if error.class.ends_with("AuthorizationException") {
+            self.denials.borrow_mut().insert(name.to_owned(), error.clone());
+        }
+    }
+
+    pub(crate) fn forget_denials(&self) {
+        self.denials.take();
     }
 
     /// Like [`Self::read`], but asks several brokers concurrently. A dead broker affects only its own result.

@@ -102,9 +102,13 @@ pub(crate) async fn call(
     }
 }
 
+/// The class of the error for a path that the registry does not serve.
+pub(crate) const NO_SUCH_PATH: &str = "PathNotFoundException";
+
 pub(crate) fn failure(error: &RegistryError) -> Error {
     let class = match error.status {
-        Some(404 | 422) => "ResourceNotFoundException",
+        Some(404 | 405) => NO_SUCH_PATH,
+        Some(422) => "ResourceNotFoundException",
         Some(409) => "InvalidRequestException",
         Some(401 | 403) => "AuthorizationException",
         _ => "SchemaRegistryException",

@@ -4,9 +4,12 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use milena_net::rest::Rest;
-use milena_sasl::JvmOptions;
 use serde_json::Value;
-use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::Semaphore,
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
 
 const REQUESTS_AT_ONCE: usize = 4;
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
@@ -17,22 +20,15 @@ pub(crate) type Properties = BTreeMap<String, String>;
 /// A client of one service. Clones share its connections.
 #[derive(Clone)]
 pub(crate) struct Service {
-    rest: Arc<Rest>,
+    rest: Rest,
     turns: Arc<Semaphore>,
     /// The value of the header `Authorization`.
     pub(crate) authorization: Option<String>,
 }
 
 impl Service {
-    /// Reads the keys `ssl.*` that follow the prefix.
-    pub(crate) fn new(
-        urls: &[String],
-        keys: (&Properties, &str),
-        jvm: &JvmOptions,
-        content_type: &'static str,
-    ) -> Result<Self, String> {
-        let rest = Arc::new(Rest::configured(urls, keys, jvm, content_type)?);
-        Ok(Self { rest, turns: Arc::new(Semaphore::new(REQUESTS_AT_ONCE)), authorization: None })
+    pub(crate) fn new(rest: Rest) -> Self {
+        Self { rest, turns: Arc::new(Semaphore::new(REQUESTS_AT_ONCE)), authorization: None }
     }
 
     /// Returns the same client with a login of the form `USER:PASSWORD`.
@@ -48,18 +44,19 @@ impl Service {
         body: Option<String>,
         time: Duration,
     ) -> Result<(u16, Value), String> {
-        let (this, url) = (self.clone(), url.to_owned());
+        let (authorization, url, deadline) = (self.authorization.clone(), url.to_owned(), Instant::now() + time);
         let request = async {
             let turn = Arc::clone(&self.turns).acquire_owned().await;
+            // The thread must end with the request, or a server that hangs would keep every turn.
+            let rest = self.rest.within(deadline.saturating_duration_since(Instant::now()));
             let sent = spawn_blocking(move || {
                 let _turn = turn;
-                let answer =
-                    this.rest.send(method, &url, this.authorization.as_deref(), body.as_deref(), ANSWER_BYTES_MAX);
-                answer.map(|(status, body)| (status, serde_json::from_slice(&body).unwrap_or_default()))
+                let answer = rest.send(method, &url, authorization.as_deref(), body.as_deref(), ANSWER_BYTES_MAX)?;
+                Ok((answer.status().as_u16(), serde_json::from_slice(answer.body()).unwrap_or_default()))
             });
             sent.await.map_err(|error| error.to_string())?
         };
-        timeout(time, request).await.unwrap_or_else(|_| Err("the time is over".to_owned()))
+        timeout_at(deadline, request).await.unwrap_or_else(|_| Err("the time is over".to_owned()))
     }
 }
 

@@ -14,6 +14,8 @@ use tokio::task::AbortHandle;
 use crate::{
     connect::Connect,
     decoder::{Budget, Decoder},
+    health::Health,
+    kafka::rights::Rights,
     oidc::Grant,
     pool::Pool,
     sessions::LOGGER,
@@ -28,9 +30,9 @@ pub(crate) struct Account {
     pub(crate) registry: Option<Registry>,
     /// The tokens of a user who has signed in at the identity provider.
     pub(crate) grant: Option<Rc<Grant>>,
-    /// The doctor's last report.
-    pub(crate) report: RefCell<Option<(Instant, Rc<milena_doctor::Report>)>>,
-    /// Whether the doctor is running.
+    /// The result of the overview's last checks.
+    pub(crate) report: RefCell<Option<(Instant, Rc<Health>)>>,
+    /// Whether these checks are running.
     pub(crate) is_examined: Cell<bool>,
     /// The lag history of each group that the user has viewed, as pairs of time and lag.
     pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
@@ -103,6 +105,7 @@ pub(crate) struct Visit<'a> {
     /// Whether the operator lets users change schemas.
     pub(crate) may_change_schemas: bool,
     pub(crate) connect: Option<&'a Connect>,
+    pub(crate) rights: Rights,
 }
 
 impl Visit<'_> {
@@ -125,7 +128,12 @@ impl Visit<'_> {
 
     /// Returns whether the page must include its slow cells. The script requests them after the page has loaded.
     pub(crate) fn wants_all(&self) -> bool {
-        self.request.header("x-refresh").is_some() || self.fields.get("all").is_some()
+        self.is_refresh() || self.fields.get("all").is_some()
+    }
+
+    /// Returns whether the script of an open page has sent the request.
+    pub(crate) fn is_refresh(&self) -> bool {
+        self.request.header("x-refresh").is_some()
     }
 
     /// Returns the link to this page with changed parameters. An empty value removes its parameter.

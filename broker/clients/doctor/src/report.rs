@@ -118,7 +118,8 @@ impl Report {
         self.verified.extend(other.verified);
     }
 
-    pub(crate) fn skip(&mut self, check: &'static str, reason: impl Display) {
+    /// Notes that a check could not run.
+    pub fn skip(&mut self, check: &'static str, reason: impl Display) {
         self.add(check, Vec::new(), vec![reason.to_string()]);
     }
 

@@ -2,11 +2,13 @@
 
 use std::{
     fs,
+    net::TcpStream,
     path::Path,
     process::{Command, Stdio},
 };
 
 use milena_test_nodes::{Nodes, free_port, tools, until};
+use serde_json::json;
 
 use super::{
     browser::Browser,
@@ -19,33 +21,87 @@ use super::{
 const SECRET: &str = "hunter2-folder";
 const SINK: &str = "to file?<b>";
 
-fn start_worker(nodes: &Nodes, port: u16) -> Running {
+const CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+
+/// Starts Connect's `class` with the worker's usual keys and `more`, and with a file for each of `connectors`.
+fn start_java(nodes: &Nodes, port: u16, class: &str, more: &str, connectors: &[String]) -> Running {
     let (dir, tools) = (nodes.dir(), tools().display().to_string());
     let jars = format!("{tools}/kafka-apps-4.4.0/libs/*:{tools}/kafka-4.4.0/libs/*");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/java/AppInfoParser.java");
     let compiled = Command::new("javac").args(["-proc:none", "-cp", &jars, "-d"]).arg(dir).arg(source).status();
     assert!(compiled.unwrap().success());
 
-    let (converter, sink) =
-        ("org.apache.kafka.connect.storage.StringConverter", "connector.class=FileStreamSink\ntopics=orders");
-    let files = [
-        format!(
-            "bootstrap.servers={}\nkey.converter={converter}\nvalue.converter={converter}\noffset.flush.interval.ms=200\n\
-             offset.storage.file.filename=offsets\nplugin.discovery=service_load\nlisteners=http://127.0.0.1:{port}",
-            nodes.bootstrap()
-        ),
-        format!("name={SINK}\n{sink}\nfile=copied\ndb.password={PASSWORD}"),
-        format!("name=broken\n{sink}\nfile={SECRET}/copied"),
-        "name=lines\nconnector.class=FileStreamSource\ntopic=lines\nfile=copied".to_owned(),
-    ];
+    let worker = format!(
+        "bootstrap.servers={}\nkey.converter={CONVERTER}\nvalue.converter={CONVERTER}\noffset.flush.interval.ms=200\n\
+         plugin.discovery=service_load\nlisteners=http://127.0.0.1:{port}\n{more}",
+        nodes.bootstrap()
+    );
     let mut java = Command::new("java");
     java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &format!("{jars}:.")]).current_dir(dir);
-    java.arg("org.apache.kafka.connect.cli.ConnectStandalone").stdout(Stdio::null());
-    for (number, text) in files.iter().enumerate() {
+    java.arg(format!("org.apache.kafka.connect.cli.{class}")).stdout(Stdio::null());
+    for (number, text) in [&worker].into_iter().chain(connectors).enumerate() {
         fs::write(dir.join(format!("connect-{number}.properties")), text).unwrap();
         java.arg(format!("connect-{number}.properties"));
     }
     Running(java.spawn().unwrap())
+}
+
+fn start_worker(nodes: &Nodes, port: u16) -> Running {
+    let sink = "connector.class=FileStreamSink\ntopics=orders";
+    let connectors = [
+        format!("name={SINK}\n{sink}\nfile=copied\ndb.password={PASSWORD}"),
+        format!("name=broken\n{sink}\nfile={SECRET}/copied"),
+        "name=lines\nconnector.class=FileStreamSource\ntopic=lines\nfile=copied".to_owned(),
+    ];
+    start_java(nodes, port, "ConnectStandalone", "offset.storage.file.filename=offsets", &connectors)
+}
+
+/// The message was masked word by word, although this user could read the whole config in `configs`.
+#[test]
+#[ignore = "needs chromium and kafka"]
+fn a_user_with_alter_reads_the_errors_of_a_distributed_worker_without_their_secrets() {
+    let (port, worker_port) = (free_port(), free_port());
+    let keys = format!("console.listener=http://127.0.0.1:{port}\nconsole.connect.url=http://127.0.0.1:{worker_port}");
+    let secured = Secured::start_with(1, &keys);
+    let topics = ["config", "offset", "status"]
+        .map(|it| format!("{it}.storage.topic={it}s\n{it}.storage.replication.factor=1\n"));
+    let _worker =
+        start_java(&secured.nodes, worker_port, "ConnectDistributed", &(topics.concat() + "group.id=connect"), &[]);
+
+    let config = json!({
+        "connector.class": "FileStreamSink", "topics": "orders", "file": format!("missing-folder/{PASSWORD}"), "api.key": PASSWORD,
+        "transforms": "route", "transforms.route.type": "org.apache.kafka.connect.transforms.TimestampRouter",
+        "transforms.route.topic.format": "${topic}-${timestamp}",
+    });
+    let worker = Http::at(worker_port).with("content-type", "application/json");
+    until("the worker has the connector", || {
+        let mut stream = TcpStream::connect(("127.0.0.1", worker_port)).ok()?;
+        (worker.send(&mut stream, "PUT", "connectors/broken/config", &config.to_string()).status < 300).then_some(())
+    });
+
+    let (page, stranger) = ("connector?name=broken&all=1", Http::at(port));
+    let [admin, nobody] = ["admin", "nobody"].map(|user| stranger.after(&stranger.log_in(user, PASSWORD)));
+    let body =
+        until("the task fails", || Some(admin.get(page).body).filter(|it| it.contains("missing-folder/‹api.key›")));
+    assert!(body.contains("${topic}-${timestamp}") && !body.contains("are hidden"), "{body}");
+    assert!(!body.contains(PASSWORD) && !secured.nodes.log(1).contains(PASSWORD), "{body}");
+
+    secured
+        .nodes
+        .run("acls --add --allow-principal User:nobody --operation Describe --operation DescribeConfigs --cluster");
+    let body = until("the ACLs apply", || Some(nobody.get(page)).filter(|it| it.status == 200)).body;
+    assert!(
+        body.contains("you need Alter") && !body.contains("missing-folder") && !body.contains("data-dialog"),
+        "{body}"
+    );
+
+    let browser = &mut Browser::start(secured.nodes.dir());
+    log_in(browser, &format!("http://127.0.0.1:{port}/{page}"));
+    browser.wait_for_text("h1", "failed");
+    browser.look("connector-distributed");
+    browser.follow("a", "Overview");
+    browser.wait_for_text(".verdict", "1 connector failed");
+    browser.look("overview-connector");
 }
 
 #[test]
@@ -66,7 +122,7 @@ fn connectors_are_shown_without_secrets_and_steered_only_with_rights() {
     until("the sink copies", || copied("first").then_some(()));
     let browser = &mut Browser::start(nodes.dir());
     log_in(browser, &format!("http://127.0.0.1:{port}/connectors"));
-    browser.wait_for_text("tr", "1 failed");
+    browser.wait_for_text("tr", "failed1 of 1 task");
     browser.wait_for_text("tr", "FileStreamSource");
     browser.look("connectors");
 
@@ -84,7 +140,7 @@ fn connectors_are_shown_without_secrets_and_steered_only_with_rights() {
 
     let page = admin.get("connector?name=broken&all=1");
     page.expect(200, "NoSuchFileException: ‹file›");
-    assert!(!page.body.contains(SECRET));
+    assert!(!page.body.contains(SECRET) && page.body.contains("may be standalone"));
 
     nobody.get("connectors").expect(403, "DescribeConfigs on the cluster");
     nobody.get("connector?name=broken").expect(403, "DescribeConfigs on the cluster");

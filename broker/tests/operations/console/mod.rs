@@ -1,5 +1,6 @@
 //! Tests the console against real nodes: its safety rules over HTTP, and every action in Chromium.
 
+mod bad_days;
 mod browser;
 mod clicks;
 mod commands;
@@ -9,6 +10,7 @@ mod hard_logs;
 mod http;
 mod mirrors;
 mod reading;
+mod rights;
 mod safety;
 mod schema_changes;
 mod schemas;

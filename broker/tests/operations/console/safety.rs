@@ -88,10 +88,13 @@ fn only_a_user_with_a_login_and_acls_reads_or_changes_anything() {
     }
 
     try_all(&stranger, &[401]);
+    for route in routes("ACTIONS") {
+        stranger.post(&format!("{route}?{PARAMETERS}"), &[]).expect(401, "Log in");
+    }
     try_all(&nobody, &[403, 404]);
     for origin in ["", "null", "http://other.test", "http://127.0.0.1:1", "http://127.0.0.1"] {
         try_all(&admin.with("origin", origin), &[403]);
-        for route in ["login", "logout", "rebalance", "decommission"] {
+        for route in routes("ACTIONS").into_iter().chain(["login", "logout"]) {
             admin.with("origin", origin).post(route, &[("user", "admin"), ("password", PASSWORD)]).expect(403, "page");
         }
     }

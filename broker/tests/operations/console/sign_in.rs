@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::{
     browser::Browser,
     clicks::act,
-    http::Http,
+    http::{Answer, Http},
     setup::{PASSWORD, Running, Secured},
 };
 
@@ -82,6 +82,14 @@ impl Company {
         self.browser.follow("button", "Continue");
     }
 
+    /// A client with the browser's session.
+    fn session(&mut self) -> Http {
+        let (cookies, name) =
+            (self.browser.call("Network.getCookies", json!({})), format!("milena-{}", self.console_port));
+        let cookie = cookies["cookies"].as_array().unwrap().iter().find(|cookie| cookie["name"] == name).unwrap();
+        Http::at(self.console_port).with("cookie", &format!("{name}={}", cookie["value"].as_str().unwrap()))
+    }
+
     fn has_no_session(&mut self) {
         self.open("topics");
         self.browser.wait_for_text("a", BUTTON);
@@ -110,11 +118,7 @@ fn a_user_signs_in_with_the_rights_of_the_token_and_signs_out() {
     company.open("subjects");
     act(&mut company.browser, "Register schema", &[("subject", "mine-value"), ("schema", "\"int\"")]);
 
-    let cookies = company.browser.call("Network.getCookies", json!({}));
-    let name = format!("milena-{}", company.console_port);
-    let cookie = cookies["cookies"].as_array().unwrap().iter().find(|cookie| cookie["name"] == name).unwrap();
-    let stolen =
-        Http::at(company.console_port).with("cookie", &format!("{name}={}", cookie["value"].as_str().unwrap()));
+    let stolen = company.session();
     stolen.act("delete-topic?name=theirs", &[("confirm", "theirs")]).expect(403, "");
     stolen.get("topics").expect(200, "mine");
 
@@ -130,6 +134,9 @@ fn a_user_signs_in_with_the_rights_of_the_token_and_signs_out() {
     company.secured.nodes.run("acls --add --deny-principal User:bob --deny-host 192.0.2.1 --topic mine");
     company.sign_in("bob");
     company.browser.wait_for_text(".notice", "An ACL with a host");
+
+    // Only a logout revokes: Keycloak would also end the user's other sessions.
+    assert_eq!(said(&company.dir, "revoked"), 1);
 
     let password = Http::at(company.console_port);
     password.after(&password.log_in("admin", PASSWORD)).get("topics").expect(200, "theirs");
@@ -173,8 +180,16 @@ fn a_wrong_answer_of_the_provider_begins_no_session() {
     let answer = format!("{answer}&iss=http://127.0.0.1:{}", company.provider_port);
     stranger.after(&begun).get(&answer).expect(401, "invalid_grant");
     stranger.after(&begun).get(&format!("{answer}&error=%3Cb%3E")).expect(401, "answers &lt;b&gt;");
+
+    // A second tab has its own cookie, and the fourth removes that of the first.
+    let cookie = |answer: &Answer| answer.header("set-cookie").split(';').next().unwrap().to_owned();
+    let cookies = [&begun, &stranger.get("sign-in"), &stranger.get("sign-in")].map(cookie);
+    let with_tabs = stranger.with("cookie", &cookies.join("; "));
+    with_tabs.get(&answer).expect(401, "invalid_grant");
+    let first = cookies[0].split('=').next().unwrap();
+    assert!(format!("{:?}", with_tabs.get("sign-in")).contains(&format!("{first}=; ")));
+
     company.open("sign-in?next=//other.test");
-    company.browser.follow("button", "Continue");
     company.browser.wait(&format!("location.href == 'http://127.0.0.1:{}/'", company.console_port));
 
     company.provider = None;
@@ -203,9 +218,23 @@ fn a_session_outlasts_its_first_token_until_the_provider_refuses_or_is_gone() {
     );
 
     company.spoil("nothing");
+    // The end of the session has revoked nothing, so the provider asks for no new consent.
     company.browser.follow("a", BUTTON);
-    company.browser.follow("button", "Continue");
     company.browser.wait_for_text("main", "mine");
     company.provider = None;
     company.browser.wait_for_text("a", BUTTON);
+}
+
+/// With 70 groups in the ID token, the header `refresh` was larger than nginx allows.
+#[test]
+#[ignore = "needs chromium and oidc"]
+fn the_address_of_the_sign_out_is_in_the_page_and_in_no_header() {
+    let company = &mut Company::start(600);
+    company.open("topics");
+    company.sign_in("alice");
+    company.browser.wait_for_text("main", "mine");
+
+    let answer = company.session().post("logout", &[]);
+    answer.expect(200, "id_token_hint");
+    assert_eq!(answer.header("refresh"), "");
 }

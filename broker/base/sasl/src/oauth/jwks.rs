@@ -2,7 +2,7 @@
 //!
 //! The type of a key decides which algorithms it verifies. `none` and HMAC match no key.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::jwt::{Jwt, decode};
 use crate::jaas::Modules;
 use crate::settings::{ConfigError, Settings};
 
-const UNKNOWN_KEY: &str = "the token is signed with an unknown key";
+pub(crate) const UNKNOWN_KEY: &str = "the token is signed with an unknown key";
 
 /// The keys of one listener. The owner of the listener fetches them and calls [`replace`](Self::replace).
 #[derive(Debug)]
@@ -28,7 +28,11 @@ pub struct Jwks {
     /// The longest such pause.
     pub backoff_max: Duration,
     keys: RwLock<KeySet>,
-    has_missed: AtomicBool,
+    /// The numbers of the last fetch that has begun, and of the last that has ended.
+    begun: AtomicU64,
+    ended: AtomicU64,
+    /// The number of the first fetch that begins after the last token with an unknown key.
+    wanted: AtomicU64,
 }
 
 impl Jwks {
@@ -40,7 +44,9 @@ impl Jwks {
             backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
             backoff_max: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
             keys: RwLock::default(),
-            has_missed: AtomicBool::new(false),
+            begun: AtomicU64::new(0),
+            ended: AtomicU64::new(0),
+            wanted: AtomicU64::new(0),
         })
     }
 
@@ -53,14 +59,29 @@ impl Jwks {
         Ok(count)
     }
 
-    /// Whether a token has named an unknown key since the last call: the provider may have a new one.
-    pub fn take_miss(&self) -> bool {
-        self.has_missed.swap(false, Ordering::Relaxed)
+    /// Runs `fetch`, which calls [`replace`](Self::replace), and counts it. One runs at a time.
+    pub fn count_fetch<T>(&self, fetch: impl FnOnce() -> T) -> T {
+        self.begun.fetch_add(1, Ordering::SeqCst);
+        let outcome = fetch();
+        self.ended.fetch_add(1, Ordering::SeqCst);
+        outcome
+    }
+
+    /// The number of the fetch that tokens with an unknown key need. The provider may have a new key.
+    pub fn wanted_fetch(&self) -> u64 {
+        self.wanted.load(Ordering::SeqCst)
+    }
+
+    /// Whether the fetch with this number has ended, with or without success.
+    pub fn has_fetched(&self, number: u64) -> bool {
+        self.ended.load(Ordering::SeqCst) >= number
     }
 
     pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), &'static str> {
         let verdict = self.keys.read().unwrap_or_else(PoisonError::into_inner).verify(jwt);
-        self.has_missed.fetch_or(verdict == Err(UNKNOWN_KEY), Ordering::Relaxed);
+        if verdict == Err(UNKNOWN_KEY) {
+            self.wanted.fetch_max(self.begun.load(Ordering::SeqCst) + 1, Ordering::SeqCst);
+        }
         verdict
     }
 }

@@ -20,6 +20,7 @@ pub(crate) mod unsigned;
 pub use endpoint::Endpoint;
 pub use failure::Failure;
 pub use jwks::Jwks;
+pub(crate) use jwks::UNKNOWN_KEY;
 pub(crate) use jwt::Rejection;
 pub(crate) use provider::URL as TOKEN_URL;
 pub use provider::{Need, Provider};

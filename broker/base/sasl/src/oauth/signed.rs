@@ -15,7 +15,7 @@ pub(crate) struct Rules {
     issuer: Option<String>,
     /// `None` accepts every audience.
     audiences: Option<Vec<String>>,
-    user_claim: String,
+    pub(crate) user_claim: String,
     skew_ms: i64,
 }
 

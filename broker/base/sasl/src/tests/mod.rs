@@ -91,7 +91,13 @@ fn login(mechanism: Mechanism, options: &str) -> Login {
 fn over(mut server: ServerExchange, login: &Login, mut wire: impl FnMut(Bytes) -> Bytes) -> Result<Session, String> {
     let (mut client, mut frame) = ClientExchange::start(login, "", Opening::Handshake, NOW_MS);
     loop {
-        let (answer, session) = match server.receive(wire(frame), &KNOWN, NOW_MS) {
+        let sent = wire(frame);
+        let step = match server.receive(sent.clone(), &KNOWN, NOW_MS) {
+            ServerStep::AwaitKeys => server.receive(sent, &KNOWN, NOW_MS),
+            step => step,
+        };
+        let (answer, session) = match step {
+            ServerStep::AwaitKeys => panic!("it waits twice"),
             ServerStep::Send(answer) | ServerStep::Failed { answer: Some(answer), .. } => (answer, None),
             ServerStep::Done { answer, session } => (answer.unwrap(), Some(session)),
             ServerStep::ApiVersions | ServerStep::Failed { .. } => return Err("closed".to_owned()),

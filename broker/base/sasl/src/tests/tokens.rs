@@ -131,9 +131,13 @@ fn new_keys_replace_the_old_ones_and_a_broken_document_does_not() {
         |number: u8| verdict(&server, &token("EdDSA", &number.to_string(), Some(number), &json!({}))) == "alice";
     let jwks = server.jwks().unwrap();
     assert!(jwks.replace(b"<html>").is_err());
-    assert_eq!([accepts(1), jwks.take_miss(), accepts(2), jwks.take_miss()], [true, false, false, true]);
-    publish(&server, 2);
-    assert_eq!([accepts(1), accepts(2)], [false, true]);
+    let is_wanted = || !jwks.has_fetched(jwks.wanted_fetch());
+    assert_eq!([accepts(1), is_wanted(), accepts(2), is_wanted()], [true, false, false, true]);
+
+    // A fetch that was under way when the token came may have missed its key.
+    assert!(!jwks.count_fetch(|| accepts(2)) && is_wanted());
+    jwks.count_fetch(|| publish(&server, 2));
+    assert_eq!([is_wanted(), accepts(1), accepts(2)], [false, false, true]);
 }
 
 /// jose4j, which Kafka uses, also skips a key by its `key_ops`, and also forgets its keys for an empty set.

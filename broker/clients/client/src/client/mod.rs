@@ -216,7 +216,20 @@ impl Client {
     /// # Errors
     /// The node cannot be reached, does not answer in `request.timeout.ms` or does not serve the request.
     pub async fn ask<R: Request>(&mut self, to: To, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
-        let (address, version) = self.choose(to, R::KEY, R::VERSIONS.min..=kafka::highest_version::<R>()).await?;
+        self.ask_up_to(to, kafka::highest_version::<R>(), request).await
+    }
+
+    /// The same in no version above `newest`.
+    ///
+    /// # Errors
+    /// Those of [`Client::ask`].
+    pub async fn ask_up_to<R: Request>(
+        &mut self,
+        to: To,
+        newest: i16,
+        request: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response, Error> {
+        let (address, version) = self.choose(to, R::KEY, R::VERSIONS.min..=newest).await?;
         let mut body = Vec::new();
         request(version)
             .encode(&mut body, version)

@@ -195,7 +195,7 @@ impl Registry {
             // The slash keeps a path from naming another host.
             let url = format!("{}/{}", urls[index], path.trim_start_matches('/'));
             outcome = match rest.send(method, &url, authorization, body, bytes_max) {
-                Ok((status, answer)) => Self::read(status, &answer, login.as_ref()),
+                Ok(answer) => Self::read(answer.status().as_u16(), answer.body(), login.as_ref()),
                 Err(reason) => Err(RegistryError::new(None, format!("no answer from {}: {reason}", urls[index]))),
             };
             if !outcome.as_ref().is_err_and(|error| error.status.is_none_or(|status| status >= 500)) {

@@ -17,6 +17,7 @@ use milena_client::{
 };
 use uuid::Uuid;
 
+use super::rights::may_describe_cluster;
 use crate::pool::Pool;
 
 /// An offset for each partition whose leader returned one.
@@ -108,6 +109,7 @@ impl Layout {
         };
         let request = DescribeLogDirsRequest::default().with_topics(topics.map(|it| it.iter().map(row).collect()));
         let ask = async |client: &mut Client, broker| {
+            may_describe_cluster(pool)?;
             let answer = client.ask(To::Node(broker), |_| request.clone()).await?;
             check(answer.error_code, None).map(|()| answer.results)
         };
@@ -131,7 +133,10 @@ impl Layout {
     /// Returns the activity of each broker. The result is an error for a broker that is not Milena.
     pub(crate) async fn activities(&self, pool: &Pool) -> Each<Activity> {
         let absent = || Error::local("UnsupportedVersionException", "Only Milena reports rates and connections.");
-        let ask = async |client: &mut Client, broker| client.activity(broker).await?.ok_or_else(absent);
+        let ask = async |client: &mut Client, broker| {
+            may_describe_cluster(pool)?;
+            client.activity(broker).await?.ok_or_else(absent)
+        };
         pool.read_each(self.brokers.keys().copied(), ask).await
     }
 

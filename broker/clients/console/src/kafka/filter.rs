@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::{dead_letter, log::Entry};
 use crate::decoder::{Decoded, Reading};
-use conditions::{Conditions, Part, Parts};
+pub(crate) use conditions::{Census, Conditions};
+use conditions::{Part, Parts};
 
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of a plain key or value that is parsed as JSON.
@@ -38,8 +39,18 @@ impl Filter {
         }
     }
 
-    pub(crate) fn accepts(&self, entry @ Entry { record, marker, .. }: &Entry<'_>, decoded: &Decoded) -> bool {
-        match self {
+    pub(crate) fn conditions(&self) -> Option<&Conditions> {
+        if let Self::Fields(conditions) = self { Some(conditions) } else { None }
+    }
+
+    /// Returns `None` unless the entry matches, and otherwise the values for the columns of the conditions.
+    pub(crate) fn judge(
+        &self,
+        entry @ Entry { record, marker, .. }: &Entry<'_>,
+        decoded: &Decoded,
+        census: &mut Census,
+    ) -> Option<Vec<Option<String>>> {
+        let matches = match self {
             Self::All => true,
             // An unreadable batch may hold a match.
             _ if entry.is_unreadable() => true,
@@ -50,13 +61,15 @@ impl Filter {
                 texts.any(|bytes| has_match(pattern, bytes))
                     || decoded.texts().any(|json| has_match(pattern, json.as_bytes()))
             }
-            Self::Fields(conditions) => conditions.hold(&Parts {
-                key: part(record.key, decoded.key.as_ref()),
-                value: part(record.value, decoded.value.as_ref()),
-                headers: record.headers().filter_map(|header| Some((header.key, header.value?))).collect(),
-            }),
+            Self::Fields(conditions) => {
+                let key = part(record.key, decoded.key.as_ref());
+                let value = part(record.value, decoded.value.as_ref());
+                let headers = record.headers().filter_map(|header| Some((header.key, header.value?))).collect();
+                return conditions.judge(&Parts { key, value, headers }, census);
+            }
             Self::DeadLetters(group) => dead_letter::is_of_group(record, group),
-        }
+        };
+        matches.then(Vec::new)
     }
 }
 

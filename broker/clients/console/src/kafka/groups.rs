@@ -10,9 +10,12 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use kafka_protocol::messages::{ListGroupsRequest, list_groups_response::ListedGroup};
+use kafka_protocol::messages::{
+    DescribeGroupsRequest, ListGroupsRequest, describe_groups_response::DescribedGroup,
+    list_groups_response::ListedGroup,
+};
 use milena_client::{
-    Client, Error, GroupKind, To, TopicPartition, by_topic, check,
+    Client, Coordinated, Error, GroupKind, To, TopicPartition, by_topic, check,
     groups::{Group, Member},
     lag::Standing,
     timestamp,
@@ -59,12 +62,37 @@ pub(crate) async fn find(pool: &Pool, id: &str) -> Result<ListedGroup, Error> {
     found.ok_or_else(|| failures.pop().map_or_else(absent, |(_, error)| error))
 }
 
+/// A user with Describe on the cluster gets a list of all groups, but may not describe each.
+async fn read<T>(
+    pool: &Pool,
+    group: &ListedGroup,
+    ask: impl AsyncFn(&mut Client) -> Result<T, Error>,
+) -> Result<T, Error> {
+    pool.unless_denied(&format!("group {}", &**group.group_id), pool.read(ask)).await
+}
+
 pub(crate) async fn standing(pool: &Pool, group: &ListedGroup) -> Result<Standing, Error> {
-    pool.read(async |client| Box::pin(Standing::read(client, GroupKind::of(group), &group.group_id)).await).await
+    read(pool, group, async |client| Box::pin(Standing::read(client, GroupKind::of(group), &group.group_id)).await)
+        .await
 }
 
 pub(crate) async fn describe(pool: &Pool, group: &ListedGroup) -> Result<Group, Error> {
-    pool.read(async |client| Box::pin(GroupKind::of(group).describe(client, &group.group_id)).await).await
+    read(pool, group, async |client| Box::pin(GroupKind::of(group).describe(client, &group.group_id)).await).await
+}
+
+/// Asks DescribeGroups, with the user's operations. Up to version 5, it tells these for a group of any type.
+pub(crate) async fn describe_classic(pool: &Pool, group: &ListedGroup) -> Result<DescribedGroup, Error> {
+    let request = |version| {
+        let request = DescribeGroupsRequest::default().with_groups(vec![group.group_id.clone()]);
+        request.with_include_authorized_operations(version >= 3)
+    };
+    let ask = async |client: &mut Client| {
+        let coordinator = client.coordinator(Coordinated::Group, &group.group_id).await?;
+        let mut answer = client.ask_up_to(To::Node(coordinator), 5, request).await?;
+        let row = answer.groups.pop().ok_or_else(|| missing("The group has gone."))?;
+        check(row.error_code, None).map(|()| row)
+    };
+    read(pool, group, ask).await
 }
 
 /// The columns of a group in the list of groups.
@@ -125,7 +153,8 @@ pub(crate) async fn unread(
     let mut found = BTreeMap::new();
     let read = async {
         for (name, ranges) in by_topic(ranges) {
-            let Some(topic) = layout.topics.get(name) else { continue };
+            let read = format!("records of {name}");
+            let Some(topic) = layout.topics.get(name).filter(|_| pool.check_denial(&read).is_ok()) else { continue };
             let mut reader = Reader::new(topic, ranges.iter().map(|(index, it)| (*index, (*it).clone())).collect());
             reader.partition_bytes = 4096;
             while !reader.is_done() {
@@ -139,6 +168,7 @@ pub(crate) async fn unread(
                     })
                     .await;
             }
+            reader.failures.values().for_each(|(_, error)| pool.note_denial(&read, error));
             for (index, _) in ranges.iter().filter(|(index, _)| !reader.failures.contains_key(index)) {
                 found.entry(TopicPartition::new(name, *index)).or_insert(Unread::Markers);
             }

@@ -1,55 +1,188 @@
-//! Asks a broker what the user may do. The console needs that where the server that acts does not know Kafka's ACLs.
+//! Asks a broker what the user may do.
+//!
+//! The `check` functions guard what a server without ACLs would do. The rest only makes pages fit the user: they offer no action
+//! that a broker would refuse, and their refreshes repeat no request that it has denied and logged.
 
-use kafka_protocol::messages::{DescribeClusterRequest, MetadataRequest, metadata_request::MetadataRequestTopic};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
+
+use kafka_protocol::messages::{
+    DescribeClusterRequest, MetadataRequest, list_groups_response::ListedGroup, metadata_request::MetadataRequestTopic,
+};
 use milena_client::{Error, To, check, topic_name};
+use tokio::time::timeout;
 
+use super::groups;
 use crate::pool::Pool;
 
 /// The version of Metadata that first tells the operations.
 const OPERATIONS_VERSION: i16 = 8;
+/// How long the refreshes of a page rely on what the console knows.
+const KNOWN_FOR: Duration = Duration::from_mins(5);
+/// How long a page waits for the user's rights.
+const ASK_TIME: Duration = Duration::from_secs(1);
 
 /// An operation of an ACL, with Kafka's code.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
+    Read = 3,
     Write = 4,
+    Create = 5,
+    Delete = 6,
     Alter = 7,
+    Describe = 8,
     DescribeConfigs = 10,
     AlterConfigs = 11,
 }
 
+/// The operations that a user may do on one resource. A negative number means that no broker has told them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Allowed(i32);
+
+impl Default for Allowed {
+    fn default() -> Self {
+        Self(i32::MIN)
+    }
+}
+
+impl Allowed {
+    fn has(self, operation: Operation) -> bool {
+        self.0 & (1 << operation as u8) != 0
+    }
+
+    /// Whether a request is worth trying.
+    pub(crate) fn may(self, operation: Operation) -> bool {
+        self.0 < 0 || self.has(operation)
+    }
+
+    fn require(self, operation: Operation, resource: &str) -> Result<(), Error> {
+        if self.has(operation) { Ok(()) } else { Err(denial(operation, resource)) }
+    }
+}
+
+pub(crate) fn denial(operation: Operation, resource: &str) -> Error {
+    let also = if matches!(operation, Operation::Describe) { "" } else { "Describe and " };
+    Error::local("AuthorizationException", format!("You need {also}{operation:?} on {resource}."))
+}
+
+/// What the console remembers of a user's rights from one click to the next.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Known {
+    since: Option<Instant>,
+    pub(crate) cluster: Allowed,
+    /// On at least one topic, once a page has asked.
+    any_topic: Option<Allowed>,
+}
+
+/// Asks for the user's rights on the cluster. The refresh of a page does that only if they are old.
+pub(crate) async fn renew(pool: &Pool, is_refresh: bool) {
+    if is_refresh && pool.known.get().since.is_some_and(|since| since.elapsed() < KNOWN_FOR) {
+        return;
+    }
+    pool.forget_denials();
+    // If no broker answers in time, the last answer stays.
+    let cluster = Some(briefly(on_cluster(pool)).await).filter(|it| it.0 >= 0).unwrap_or(pool.known.get().cluster);
+    pool.known.set(Known { since: Some(Instant::now()), cluster, any_topic: None });
+}
+
+/// Fails without a request if the user is known to lack Describe on the cluster.
+pub(crate) fn may_describe_cluster(pool: &Pool) -> Result<(), Error> {
+    let may = pool.known.get().cluster.may(Operation::Describe);
+    if may { Ok(()) } else { Err(denial(Operation::Describe, "the cluster")) }
+}
+
+/// The user's rights on what one page shows.
+#[derive(Default)]
+pub(crate) struct Rights {
+    /// On its topic or its group.
+    pub(crate) resource: Cell<Allowed>,
+    /// On at least one topic. The names that an ACL's prefix would allow are unknown.
+    any_topic: Cell<Allowed>,
+}
+
+impl Rights {
+    pub(crate) async fn learn_topic(&self, pool: &Pool, name: &str) {
+        self.resource.set(briefly(on_topics(pool, Some(name))).await);
+    }
+
+    pub(crate) async fn learn_any_topic(&self, pool: &Pool) {
+        // Whoever may change ACLs is rarely limited, and the metadata of all topics may be large.
+        let known = pool.known.get();
+        let allowed = match known.any_topic {
+            Some(allowed) => allowed,
+            None if known.cluster.has(Operation::Alter) => Allowed::default(),
+            None => briefly(on_topics(pool, None)).await,
+        };
+        pool.known.set(Known { any_topic: Some(allowed), ..pool.known.get() });
+        self.any_topic.set(allowed);
+    }
+
+    pub(crate) async fn learn_group(&self, pool: &Pool, group: &ListedGroup) {
+        let allowed = async { Ok(Allowed(groups::describe_classic(pool, group).await?.authorized_operations)) };
+        self.resource.set(briefly(allowed).await);
+    }
+
+    /// Whether a page offers the action with this route.
+    pub(crate) fn offer(&self, pool: &Pool, route: &str) -> bool {
+        let (cluster, resource, any_topic) = (pool.known.get().cluster, self.resource.get(), self.any_topic.get());
+        match route {
+            "create-topic" => cluster.may(Operation::Create) || any_topic.may(Operation::Create),
+            "send-again" => any_topic.may(Operation::Write),
+            "register-schema" => resource.may(Operation::Write) && any_topic.may(Operation::Write),
+            "produce" => resource.may(Operation::Write),
+            "reset-offsets" => resource.may(Operation::Read),
+            "add-partitions" => resource.may(Operation::Alter),
+            "configure-topic" | "delete-schema" => resource.may(Operation::AlterConfigs),
+            "delete-topic" | "delete-records" | "delete-group" => resource.may(Operation::Delete),
+            "configure-broker" | "set-quota" | "delete-quota" => cluster.may(Operation::AlterConfigs),
+            // Users, ACLs, moves and connectors.
+            _ => cluster.may(Operation::Alter),
+        }
+    }
+}
+
+async fn briefly(asked: impl Future<Output = Result<Allowed, Error>>) -> Allowed {
+    timeout(ASK_TIME, Box::pin(asked)).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
 /// Fails unless the user may do this on the cluster. A broker tells that only to a user with Describe.
 pub(crate) async fn check_cluster(pool: &Pool, operation: Operation) -> Result<(), Error> {
-    let request = |_| DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
-    require(answer.cluster_authorized_operations, operation, "the cluster")
+    on_cluster(pool).await?.require(operation, "the cluster")
 }
 
 /// Fails unless the user may do this on a topic. The topic need not exist.
 pub(crate) async fn check_topic(pool: &Pool, name: &str, operation: Operation) -> Result<(), Error> {
+    on_topics(pool, Some(name)).await?.require(operation, &format!("the topic {name}"))
+}
+
+async fn on_cluster(pool: &Pool) -> Result<Allowed, Error> {
+    let request = |_| DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
+    check(answer.error_code, answer.error_message.as_ref()).map(|()| Allowed(answer.cluster_authorized_operations))
+}
+
+/// The operations on one topic, or those that the user may do on at least one of all.
+async fn on_topics(pool: &Pool, name: Option<&str>) -> Result<Allowed, Error> {
     let request = |version| {
-        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
         // An older broker may create a topic that the request names.
         if version < OPERATIONS_VERSION {
             return request;
         }
         request
-            .with_topics(Some(vec![topic]))
+            .with_topics(name.map(|name| vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))]))
             .with_allow_auto_topic_creation(false)
             .with_include_topic_authorized_operations(true)
     };
     let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
-    require(
-        answer.topics.first().map_or(0, |row| row.topic_authorized_operations),
-        operation,
-        &format!("the topic {name}"),
-    )
-}
-
-fn require(allowed: i32, operation: Operation, resource: &str) -> Result<(), Error> {
-    if allowed & (1 << operation as u8) != 0 {
-        return Ok(());
-    }
-    Err(Error::local("AuthorizationException", format!("You need Describe and {operation:?} on {resource}.")))
+    // Without a topic, nothing shows what the user may do.
+    Ok(answer
+        .topics
+        .iter()
+        .map(|row| row.topic_authorized_operations)
+        .reduce(|all, it| all | it)
+        .map(Allowed)
+        .unwrap_or_default())
 }

@@ -15,7 +15,7 @@ use milena_client::Error;
 use super::{
     cluster::Topic,
     dead_letter::DeadLetter,
-    filter::Filter,
+    filter::{Census, Filter},
     log::{Entry, Flow, Ranges, Reader},
 };
 use crate::{
@@ -56,6 +56,8 @@ pub(crate) struct Row {
     pub(crate) outcome: Option<&'static str>,
     /// Empty unless the filter is [`Filter::DeadLetters`].
     pub(crate) letter: DeadLetter,
+    /// The values of the fields that the conditions name.
+    pub(crate) fields: Vec<Option<String>>,
 }
 
 #[derive(Default)]
@@ -64,6 +66,7 @@ pub(crate) struct Found {
     /// The offsets for further pages. No range is empty. They include the offsets that could not be read.
     pub(crate) left: Ranges,
     pub(crate) failures: BTreeMap<i32, Error>,
+    pub(crate) census: Census,
 }
 
 /// The result of a search in one partition so far.
@@ -73,6 +76,7 @@ struct Scanned {
     rows: VecDeque<Row>,
     /// The rank of the entry at which the search continues. The merge assumes that unread entries come after it.
     frontier: Option<i64>,
+    census: Census,
 }
 
 pub(crate) async fn search(
@@ -83,7 +87,7 @@ pub(crate) async fn search(
     filter: &Filter,
     decoder: &mut Decoder,
 ) -> Found {
-    let (began, mut failures) = (Instant::now(), BTreeMap::new());
+    let (began, mut failures, mut all_census) = (Instant::now(), BTreeMap::new(), Census::default());
     let mut scanned: BTreeMap<i32, Scanned> = left.keys().map(|partition| (*partition, Scanned::default())).collect();
     let mut width = (2500 / left.len().max(1)).clamp(2, ROWS_MAX + 1) as i64;
 
@@ -119,7 +123,8 @@ pub(crate) async fn search(
                 // The newest rows of this window are missing.
                 (Order::NewestFirst, Some(_)) => continue,
             }
-            let Scanned { mut rows, frontier } = found.remove(&partition).unwrap_or_default();
+            let Scanned { mut rows, frontier, census } = found.remove(&partition).unwrap_or_default();
+            all_census.add(census);
             all.rows.append(&mut rows);
             all.frontier = frontier.or(all.frontier);
         }
@@ -137,7 +142,7 @@ pub(crate) async fn search(
     }
     let rows = merge(scanned, &mut left, order);
     left.retain(|_, range| !range.is_empty());
-    Found { rows, left, failures }
+    Found { rows, left, failures, census: all_census }
 }
 
 /// The partitions whose unread offsets may hold a row of this page.
@@ -160,7 +165,7 @@ fn window(range: &Range<i64>, width: i64, order: Order) -> Range<i64> {
 
 /// Keeps a matching entry. A partition keeps one more row than a page shows, which marks the start of the next page.
 fn keep(
-    Scanned { rows, frontier }: &mut Scanned,
+    Scanned { rows, frontier, census }: &mut Scanned,
     entry: &Entry<'_>,
     decoded: &Decoded,
     order: Order,
@@ -170,15 +175,13 @@ fn keep(
     if order == Order::OldestFirst || frontier.is_none() {
         *frontier = Some(order.rank(record.timestamp));
     }
-    if !filter.accepts(entry, decoded) {
-        return Flow::Continue;
-    }
+    let Some(fields) = filter.judge(entry, decoded, census) else { return Flow::Continue };
 
     let key = record.key.map(|key| Snippet::new(Part::Key, key, decoded.key.as_ref()));
     let value = record.value.map(|value| Snippet::new(Part::Value, value, decoded.value.as_ref()));
     let letter = if matches!(filter, Filter::DeadLetters(_)) { DeadLetter::of(record) } else { DeadLetter::default() };
     let (offset, timestamp) = (record.offset, record.timestamp);
-    let row = Row { partition, offset, timestamp, key, value, marker, outcome, letter };
+    let row = Row { partition, offset, timestamp, key, value, marker, outcome, letter, fields };
     if order == Order::OldestFirst {
         rows.push_back(row);
         return if rows.len() > ROWS_MAX { Flow::NextPartition } else { Flow::Continue };
@@ -235,7 +238,14 @@ mod tests {
         let order = Order::NewestFirst;
         let scanned = |partition, late: i64| {
             let row = |offset| Row { partition, offset, timestamp: offset + late, ..Row::default() };
-            (partition, Scanned { rows: (60..100).rev().map(row).collect(), frontier: Some(order.rank(60 + late)) })
+            (
+                partition,
+                Scanned {
+                    rows: (60..100).rev().map(row).collect(),
+                    frontier: Some(order.rank(60 + late)),
+                    ..Scanned::default()
+                },
+            )
         };
         for (ranges, length, rest) in
             [("0.0.60_1.60.60_x_2.-1.5", 50, "0.0.90_1.60.60"), ("0.0.60_1.0.60", 40, "0.0.100_1.0.60")]

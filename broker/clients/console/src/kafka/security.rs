@@ -14,10 +14,12 @@ use milena_metadata::{
     scram::{ITERATIONS, ScramMechanism},
 };
 
+use super::rights::may_describe_cluster;
 use crate::pool::Pool;
 
 /// Returns the SCRAM users with their mechanisms, sorted by name.
 pub(crate) async fn users(pool: &Pool) -> Result<Vec<(String, Vec<ScramMechanism>)>, Error> {
+    may_describe_cluster(pool)?;
     let request = |_| DescribeUserScramCredentialsRequest::default().with_users(None);
     let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
     check(answer.error_code, answer.error_message.as_ref())?;
@@ -58,6 +60,7 @@ pub(crate) async fn set_password(
 
 /// Returns all ACLs, sorted by principal.
 pub(crate) async fn acls(pool: &Pool) -> Result<Vec<Acl>, Error> {
+    may_describe_cluster(pool)?;
     let request = |_| acl::request_for_all();
     let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
     check(answer.error_code, answer.error_message.as_ref())?;
@@ -117,9 +120,11 @@ pub(crate) struct Quota {
 }
 
 pub(crate) async fn quotas(pool: &Pool) -> Result<Vec<Quota>, Error> {
-    let answer =
-        pool.read(async |client| client.ask(To::Any, |_| DescribeClientQuotasRequest::default()).await).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
+    let ask = async |client: &mut Client| {
+        let answer = client.ask(To::Any, |_| DescribeClientQuotasRequest::default()).await?;
+        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer)
+    };
+    let answer = pool.unless_denied("quotas", pool.read(ask)).await?;
 
     let mut quotas = Vec::new();
     for entry in answer.entries.iter().flatten() {

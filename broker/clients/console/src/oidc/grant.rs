@@ -27,6 +27,8 @@ pub(crate) struct Grant {
     refresh_token: RefCell<Option<String>>,
     /// When the token expires; 0 after the provider has refused a refresh.
     expiry_ms: Cell<i64>,
+    /// Only then is the refresh token revoked. Keycloak also ends the user's newer sessions in that browser.
+    has_logged_out: Cell<bool>,
 }
 
 impl Grant {
@@ -38,6 +40,7 @@ impl Grant {
             id_token: id.unwrap_or_default(),
             refresh_token: RefCell::new(refresh),
             expiry_ms: Cell::new(expiry_ms),
+            has_logged_out: Cell::new(false),
         });
         grant.bearer.replace(&bearer);
         spawn_local(Self::keep_fresh(Rc::downgrade(&grant)));
@@ -49,8 +52,9 @@ impl Grant {
         self.expiry_ms.get() <= now_ms()
     }
 
-    /// The address at which the browser signs out at the provider, if that has one.
+    /// Notes a logout. Returns the address at which the browser signs out at the provider, if that has one.
     pub(crate) fn sign_out(&self, link: &str) -> Option<String> {
+        self.has_logged_out.set(true);
         self.provider.sign_out(&self.id_token, link)
     }
 
@@ -89,7 +93,8 @@ impl Grant {
 
 impl Drop for Grant {
     fn drop(&mut self) {
-        if let (Some(token), Ok(runtime)) = (self.refresh_token.take(), Handle::try_current()) {
+        let token = self.refresh_token.take().filter(|_| self.has_logged_out.get());
+        if let (Some(token), Ok(runtime)) = (token, Handle::try_current()) {
             runtime.spawn(self.provider.clone().revoke(token));
         }
     }

@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
-use milena_net::rest::is_private;
+use milena_net::{identity_provider::with_truststore, rest::is_private};
 use milena_sasl::oauth::openid::{Expected, user_and_expiry};
 use serde_json::Value;
 
-use super::{Failure, Oidc, now_ms, with_query};
+use super::{Failure, Oidc, USER_CLAIM, now_ms, with_query};
 
 const REQUEST_TIME: Duration = Duration::from_secs(10);
+/// The fields of a request that an error's description must not repeat.
+const SECRET_FIELDS: [&str; 4] = ["code", "code_verifier", "refresh_token", "token"];
+/// With these errors the provider has not judged the request.
+const PASSING_ERRORS: [&str; 4] = ["server_error", "temporarily_unavailable", "slow_down", "too_many_requests"];
 
 /// What the discovery document of a provider says.
 #[derive(Clone)]
@@ -79,7 +83,8 @@ impl Provider {
         let bearer = if *sends_id_token { id.clone() } else { text("access_token") }.unwrap_or_default();
         let (user, expiry_ms) = user_and_expiry(&bearer, user_claim, now_ms()).map_err(|reason| {
             Failure::refused(format!(
-                "brokers cannot use the token: {reason}. See console.oidc.token and console.oidc.parameters"
+                "brokers cannot use the token: {reason}. They read the user from the claim {user_claim} ({USER_CLAIM}). \
+                 See also console.oidc.scope, console.oidc.token and console.oidc.parameters"
             ))
         })?;
         Ok(Tokens { bearer, user, expiry_ms, id, refresh: text("refresh_token") })
@@ -101,44 +106,86 @@ impl Provider {
 
     async fn post(&self, url: &str, fields: &[(&str, &str)]) -> Result<Value, Failure> {
         let Oidc { service, client_id, client_secret, parameters, .. } = &self.oidc;
+        let secrets = fields.iter().filter(|(name, _)| SECRET_FIELDS.contains(name)).map(|(_, secret)| *secret);
+        let secrets: Vec<&str> = secrets.chain(client_secret.as_deref()).collect();
         let (mut service, mut fields) = (service.clone(), fields.to_vec());
         // RFC 8707 wants the resource in this request, too.
         fields
             .extend(parameters.iter().filter(|(name, _)| name == "resource").map(|(_, it)| ("resource", it.as_str())));
         match client_secret {
             Some(secret) if !self.wants_posted_secret => {
-                let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
                 service = service.with_login(&format!("{}:{}", encoded(client_id), encoded(secret)));
             }
             Some(secret) => fields.extend([("client_id", client_id.as_str()), ("client_secret", secret)]),
             None => fields.push(("client_id", client_id)),
         }
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        read(url, service.send("POST", url, Some(form), REQUEST_TIME).await)
+        let answer = service.send("POST", url, Some(form), REQUEST_TIME).await;
+        let login = service.authorization.as_deref().and_then(|header| header.strip_prefix("Basic "));
+        match answer
+            .as_ref()
+            .ok()
+            .and_then(|(status, json)| refusal_in(*status, json, secrets.into_iter().chain(login)))
+        {
+            Some(refusal) => Err(refusal),
+            None => read(url, answer),
+        }
     }
+}
+
+fn encoded(text: &str) -> String {
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 fn read(url: &str, answer: Result<(u16, Value), String>) -> Result<Value, Failure> {
     let outage = |reason: &str| Failure { reason: format!("no answer from {url}: {reason}"), is_outage: true };
-    match answer.map_err(|reason| outage(&reason))? {
+    match answer.map_err(|reason| outage(&with_truststore(reason, "console.oidc.ssl.truststore.location")))? {
         (200, json) => Ok(json),
-        // The description may repeat a token or the secret.
-        (400 | 401, json) if json["error"].is_string() => Err(refusal(json["error"].as_str().unwrap_or_default(), "")),
         (status, _) => Err(outage(&format!("HTTP status {status}"))),
     }
 }
 
+/// Judges an answer by its field `error`, because providers differ in the status: Auth0 uses 403.
+fn refusal_in<'a>(status: u16, json: &Value, secrets: impl Iterator<Item = &'a str>) -> Option<Failure> {
+    let is_final = |error: &&str| (400..500).contains(&status) && status != 429 && !PASSING_ERRORS.contains(error);
+    let error = json["error"].as_str().filter(is_final)?;
+    let mut description = json["error_description"].as_str().unwrap_or_default().to_owned();
+    for secret in secrets.filter(|secret| !secret.is_empty()) {
+        description = description.replace(secret, "‹hidden›").replace(&encoded(secret), "‹hidden›");
+    }
+    Some(refusal(error, &description))
+}
+
 pub(super) fn refusal(error: &str, description: &str) -> Failure {
-    let hint = if error == "invalid_client" {
-        "check console.oidc.client.id and console.oidc.client.secret"
-    } else {
-        description
-    };
-    let joint = if hint.is_empty() { "" } else { ": " };
-    Failure::refused(format!("the provider answers {}{joint}{}", printable(error), printable(hint)))
+    let is_about_client = ["invalid_client", "unauthorized_client"].contains(&error);
+    let hint = if is_about_client { "; check console.oidc.client.id and console.oidc.client.secret" } else { "" };
+    let joint = if description.is_empty() { "" } else { ": " };
+    Failure::refused(format!("the provider answers {}{joint}{}{hint}", printable(error), printable(description)))
 }
 
 /// Returns the start of a stranger's text, for a page and for a line of the log.
 fn printable(text: &str) -> String {
     text.chars().take(300).map(|it| if it.is_control() { ' ' } else { it }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_known_by_its_error_and_repeats_no_secret() {
+        let reason = |status, error| {
+            let json = json!({"error": error, "error_description": "AADSTS7: a&b (a%26b) is wrong"});
+            refusal_in(status, &json, ["a&b", ""].into_iter()).map(|it| it.reason)
+        };
+        let expected = "the provider answers invalid_grant: AADSTS7: ‹hidden› (‹hidden›) is wrong";
+        assert_eq!(reason(403, "invalid_grant").unwrap(), expected);
+        assert!(reason(401, "unauthorized_client").unwrap().ends_with("console.oidc.client.secret"));
+        assert_eq!(
+            [reason(400, "temporarily_unavailable"), reason(429, "denied"), reason(502, "bad")],
+            [None, None, None]
+        );
+    }
 }

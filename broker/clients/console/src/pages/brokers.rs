@@ -12,6 +12,7 @@ use crate::{
     kafka::{
         cluster::{Each, Layout},
         configs::Owner,
+        rights::may_describe_cluster,
     },
     view::{
         self, badge, cell,
@@ -27,7 +28,7 @@ pub(super) struct Nodes {
     registered: BTreeMap<i32, bool>,
     quorum: Option<describe_quorum_response::PartitionData>,
     /// The broker has found no leader of the quorum.
-    is_quorum_lost: bool,
+    pub(super) is_quorum_lost: bool,
     log_dirs: Each<Vec<DescribeLogDirsResult>>,
     pub(super) activities: Each<Activity>,
 }
@@ -37,7 +38,7 @@ impl Nodes {
         let (pool, wants_all) = (visit.pool(), visit.wants_all());
         let (cluster, quorum, log_dirs, activities) = join4(
             pool.read(async |client| client.describe_cluster(true).await),
-            OptionFuture::from(wants_all.then(|| pool.read(quorum::describe))),
+            OptionFuture::from((wants_all && may_describe_cluster(pool).is_ok()).then(|| pool.read(quorum::describe))),
             OptionFuture::from(wants_all.then(|| layout.log_dirs(pool, None))),
             OptionFuture::from(wants_all.then(|| layout.activities(pool))),
         )
@@ -60,6 +61,15 @@ impl Nodes {
         self.registered.values().filter(|is_alive| !**is_alive).count()
     }
 
+    /// Counts the brokers that are registered and do not answer the console.
+    pub(super) fn silent(&self) -> usize {
+        self.registered.keys().filter(|id| self.is_silent(**id)).count()
+    }
+
+    fn is_silent(&self, id: i32) -> bool {
+        matches!(self.log_dirs.get(&id), Some(Err(error)) if view::status_of(error) == 502)
+    }
+
     pub(super) fn table(&self, visit: &Visit<'_>, layout: &Layout) -> Markup {
         let voters = self.quorum.iter().flat_map(|quorum| &quorum.current_voters).map(|voter| voter.replica_id.0);
         let ids: BTreeSet<i32> = self.registered.keys().copied().chain(voters).collect();
@@ -75,7 +85,6 @@ impl Nodes {
         let fullest = disks.min_by_key(|dir| i128::from(dir.usable_bytes) * 1000 / i128::from(dir.total_bytes));
         let activity = self.activities.get(&id).and_then(|activity| activity.as_ref().ok());
         let sample = activity.and_then(|activity| activity.history.last());
-        let is_silent = matches!(self.log_dirs.get(&id), Some(Err(error)) if view::status_of(error) == 502);
         html! {
             tr id={ "node-" (id) } {
                 td {
@@ -86,7 +95,7 @@ impl Nodes {
                     }
                 }
                 td { @match self.registered.get(&id) {
-                    Some(true) if is_silent => (badge("warn", "no answer")),
+                    Some(true) if self.is_silent(id) => (badge("warn", "no answer")),
                     Some(true) => (badge("good", "up")),
                     Some(false) => (badge("bad", "down")),
                     None => (badge("plain", "controller")),

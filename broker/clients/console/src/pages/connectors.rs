@@ -8,7 +8,7 @@ use milena_client::{Error, timestamp};
 
 use super::{Outcome, live};
 use crate::{
-    connect::{Connect, Connector, Exceptions, Order, Status},
+    connect::{Connect, Connector, Exceptions, Order, State},
     form::Form,
     kafka::{
         cluster::Layout,
@@ -18,17 +18,18 @@ use crate::{
     view::{
         self, action, badge, cell,
         frame::heading,
-        text::{Lines, Text, count},
+        text::{Lines, Text, count, counted},
     },
     visit::{Visit, link, missing},
 };
 
 const TITLE: &str = "Connect";
+const NEEDS_ALTER: &str = "Messages and configs may contain records and secrets, so you need Alter on the cluster.";
 
 pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
     let mut connectors = workers(visit).await?.connectors().await?;
     let none = view::empty(if connectors.is_empty() { "No connectors" } else { "No connector matches" }, "");
-    connectors.retain(|it| view::is_wanted(visit, &[&it.name, class(it), &it.status.state]));
+    connectors.retain(|it| view::is_wanted(visit, &[&it.name, class(it), &it.state().name()]));
     let (shown, pager) = view::paged(visit, &connectors);
 
     let listing = if visit.wants_all() { groups::list(visit.pool()).await.ok() } else { None };
@@ -37,9 +38,9 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
     let summaries = Box::pin(groups::summaries(visit.pool(), &of_sinks.collect::<Vec<_>>(), None)).await;
     let rows = html! {
         @for it in shown { tr {
-            @let failed = it.tasks.values().filter(|task| task.state == "FAILED").count();
+            @let failed = it.tasks.values().filter(|task| task.state == State::Failed).count();
             td.wrap { a.name href=(page_of(&it.name)) { (Text(&it.name)) } small { (Text(class(it))) } }
-            td { (state(&it.status)) @if failed > 0 { " " (badge("bad", format!("{failed} failed"))) } }
+            td { (state(it.state())) @if failed > 0 { small { (failed) " of " (counted(it.tasks.len(), "task")) } } }
             td { (kind(it)) }
             td.number { (count(it.tasks.len())) }
             td.number { @if it.is_sink { (cell(visit, summaries.get(&it.group).and_then(|it| it.lag).map(count))) } }
@@ -54,18 +55,25 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
 }
 
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
-    let (_, connector) = find(visit).await?;
-    let Connector { name, is_sink, status, tasks, group, config } = &connector;
+    let (workers, connector) = find(visit).await?;
+    // A message may quote a record. With Alter on the cluster, a user can allow any user to read it anyway.
+    let may_alter = check_cluster(visit.pool(), Operation::Alter).await;
+    let sees_messages = may_alter.is_ok();
+    let revealed = match may_alter.map_err(|error| view::status_of(&error)) {
+        Ok(()) => Box::pin(reveal(visit, workers, &connector)).await,
+        Err(403) => Err(NEEDS_ALTER),
+        Err(_) => Err("The console could not ask a broker for your rights."),
+    };
+    let (connector, why_hidden) = revealed.map_or_else(|reason| (connector, Some(reason)), |it| (it, None));
+    let Connector { name, is_sink, status, tasks, group, config, .. } = &connector;
     let lags = if *is_sink && visit.wants_all() { Box::pin(lags(visit, &connector)).await.ok() } else { None };
     let (total, of_tasks) = lags.unwrap_or_default();
-    // A message may quote a record. With Alter on the cluster, a user can allow any user to read it anyway.
-    let sees_messages = check_cluster(visit.pool(), Operation::Alter).await.is_ok();
     let to = |route| link(route, &[("name", name)]);
 
     let task_rows = html! {
         @for (id, task) in tasks { tr {
             td.name { "Task " (id) }
-            td { (state(task)) }
+            td { (state(task.state)) }
             td.wrap { (Text(&task.worker)) }
             td.number { @if *is_sink { (cell(visit, of_tasks.get(id).copied().map(count))) } }
             td.number { (action(visit, "small", "Restart", &link("restart-connector", &[("name", name), ("what", &id.to_string())]))) }
@@ -80,9 +88,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let failures = [("the connector".to_owned(), status)].into_iter();
     let failures = failures.chain(tasks.iter().map(|(id, task)| (format!("task {id}"), task)));
     let content = html! {
-        (heading(Some(("./connectors", TITLE)), html! { (Text(name)) " " (state(status)) }, html! {
+        (heading(Some(("./connectors", TITLE)), html! { (Text(name)) " " (state(connector.state())) }, html! {
             (action(visit, "", "Restart", &to("restart-connector")))
-            @if matches!(status.state.as_str(), "PAUSED" | "STOPPED") {
+            @if matches!(status.state, State::Paused | State::Stopped) {
                 (action(visit, "primary", "Resume", &to("resume-connector")))
             } @else {
                 (action(visit, "primary", "Pause", &to("pause-connector")))
@@ -96,6 +104,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
                 (view::figure("Lag", html! { a href=(link("group", &[("id", group)])) { (cell(visit, total.map(count))) } }))
             }
         }
+        @if let Some(reason) = why_hidden { p.notice { "Parts of the errors and of the config are hidden. " (reason) } }
         @for (who, error) in failures.filter_map(|(who, status)| Some((who, status.error.as_ref()?))) {
             (view::card(&format!("Error of {who}"), exceptions(error, sees_messages)))
         }
@@ -118,9 +127,10 @@ pub(super) async fn restart(visit: &Visit<'_>) -> Outcome {
     let effect = "A restarted task continues from its last committed offsets, so it may copy some records again.";
     change(visit, "Restart", effect, |form, connector| {
         let whole = [("failed", "What has failed"), ("all", "The connector and all tasks")];
+        let whole = whole.into_iter().skip(usize::from(connector.state() != State::Failed));
         let whole = whole.map(|(value, label)| (value.to_owned(), label.to_owned()));
         let tasks = connector.tasks.keys().map(|id| (id.to_string(), format!("Task {id}")));
-        let what = form.choice("what", "What to restart", whole.into_iter().chain(tasks));
+        let what = form.choice("what", "What to restart", whole.chain(tasks));
         what.parse().map_or(Order::Restart { only_failed: what != "all" }, Order::RestartTask)
     })
     .await
@@ -156,6 +166,37 @@ async fn find<'a>(visit: &Visit<'a>) -> Result<(&'a Connect, Connector), Error> 
     Ok((workers, found.ok_or_else(|| missing("There is no connector with this name."))?))
 }
 
+/// Returns the connector with only its secrets hidden, or the reason against that. A user with Alter could read the same in the topics
+/// of a distributed worker of this cluster. A standalone worker has no such topics.
+async fn reveal(visit: &Visit<'_>, workers: &Connect, connector: &Connector) -> Result<Connector, &'static str> {
+    let (layout, id) = join(Layout::read(visit.pool(), Some(&[])), workers.cluster_id()).await;
+    let (layout, id) =
+        layout.ok().zip(id.ok()).ok_or("The console could not ask which Kafka cluster the worker uses.")?;
+    if id.is_empty() || layout.cluster_id != id {
+        return Err("The worker does not name this Kafka cluster as its own.");
+    }
+    let statuses = [&connector.status].into_iter().chain(connector.tasks.values());
+    if !is_distributed(visit, &statuses.map(|it| format!("://{}/", it.worker)).collect::<Vec<_>>()).await {
+        return Err("The worker may be standalone. It is in no stable group of Connect that you may describe.");
+    }
+    workers.reveal(connector).await
+}
+
+/// Whether a member of a group of Connect has one of these parts of a URL in its metadata.
+async fn is_distributed(visit: &Visit<'_>, addresses: &[String]) -> bool {
+    let listing = groups::list(visit.pool()).await;
+    for group in listing.iter().flat_map(|it| &it.groups).filter(|group| *group.protocol_type == *"connect") {
+        let described = groups::describe_classic(visit.pool(), group).await;
+        let mut members = described.iter().flat_map(|it| &it.members);
+        if members
+            .any(|member| addresses.iter().any(|it| String::from_utf8_lossy(&member.member_metadata).contains(it)))
+        {
+            return true;
+        }
+    }
+    false
+}
+
 /// Returns the lag of a sink, and that of each task. The client id of a task's consumer ends with the task's number.
 async fn lags(visit: &Visit<'_>, connector: &Connector) -> Result<(Option<i64>, BTreeMap<i64, i64>), Error> {
     let pool = visit.pool();
@@ -176,23 +217,19 @@ fn exceptions(Exceptions { classes, whole }: &Exceptions, sees_messages: bool) -
     html! {
         .detail {
             pre.payload { "\n" (Lines(whole.as_ref().filter(|_| sees_messages).unwrap_or(classes))) }
-            @if whole.is_none() {
-                p.faint { "The messages are in the worker's log. They could have a secret that the console does not know." }
-            } @else if !sees_messages {
-                p.faint { "The messages may quote records, so they need Alter on the cluster." }
-            }
+            @if whole.is_none() || !sees_messages { p.faint { "The worker's log has the messages." } }
         }
     }
 }
 
-fn state(Status { state, .. }: &Status) -> Markup {
-    let tone = match state.as_str() {
-        "RUNNING" => "good",
-        "FAILED" => "bad",
-        "PAUSED" | "STOPPED" => "plain",
-        _ => "warn",
+fn state(state: State) -> Markup {
+    let tone = match state {
+        State::Running => "good",
+        State::Failed => "bad",
+        State::Paused | State::Stopped => "plain",
+        State::Unassigned | State::Restarting | State::Unknown => "warn",
     };
-    badge(tone, Text(&state.to_lowercase()))
+    badge(tone, state.name())
 }
 
 fn kind(connector: &Connector) -> &'static str {

@@ -15,6 +15,7 @@ use crate::{
     kafka::{
         cluster::{Layout, Offsets},
         groups::{self, Unread},
+        rights::Operation,
     },
     view::{
         self, action, badge, cell,
@@ -131,8 +132,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         } }
     };
 
-    let letters =
-        if kind == GroupKind::Share { Box::pin(dead_letters::summary(visit, id)).await } else { Markup::default() };
+    visit.rights.learn_group(visit.pool(), &listed).await;
+    let has_letters = kind == GroupKind::Share && visit.rights.resource.get().may(Operation::DescribeConfigs);
+    let letters = if has_letters { Box::pin(dead_letters::summary(visit, id)).await } else { Markup::default() };
     let coordinator = described.as_ref().ok().map(|group| format!("Node {}", group.coordinator));
     let total = standing.total_lag(&ends);
     let to = |route| link(route, &[("id", id)]);

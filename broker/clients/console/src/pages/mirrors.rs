@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::{Outcome, live};
 use crate::{
+    kafka::rights::may_describe_cluster,
     view::{
         self, badge,
         frame::heading,
@@ -74,6 +75,7 @@ pub(super) async fn note(visit: &Visit<'_>, name: &str) -> Markup {
 }
 
 async fn read(visit: &Visit<'_>) -> Result<Vec<Mirror>, Error> {
+    may_describe_cluster(visit.pool())?;
     visit.pool().read(async |client| client.mirrors(None).await).await
 }
 

@@ -30,6 +30,7 @@ use milena_client::Error;
 use milena_http::Response;
 
 use crate::{
+    kafka::rights,
     view::{self, frame},
     visit::{Visit, missing},
 };
@@ -101,7 +102,10 @@ pub(crate) async fn answer(visit: &Visit<'_>) -> Response {
     let outcome = match (find(PAGES), find(ACTIONS)) {
         (Some(_), _) if visit.is_post() => return Response::text(405, "Use GET.\n").with_header("allow", "GET, HEAD"),
         (_, Some(_)) if !visit.may_change => Err(Error::local("AuthorizationException", "This console is read-only.")),
-        (Some(handler), _) | (_, Some(handler)) => handler(visit).await,
+        (Some(handler), _) | (_, Some(handler)) => {
+            rights::renew(visit.pool(), visit.is_refresh()).await;
+            handler(visit).await
+        }
         (None, None) => Err(missing("The console has no such page.")),
     };
 

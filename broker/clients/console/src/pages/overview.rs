@@ -9,11 +9,13 @@ use std::{
 use futures_util::future::join3;
 use maud::{Markup, html};
 use milena_client::activity::{Activity, Sample};
-use milena_doctor::{Report, Severity};
+use milena_doctor::Severity;
 use tokio::{task::spawn_local, time::timeout};
 
 use super::{Outcome, brokers::Nodes, live, mirrors};
 use crate::{
+    connect::State,
+    health::{self, Health},
     kafka::cluster::{Each, Layout},
     view::{
         self,
@@ -21,7 +23,7 @@ use crate::{
         frame::heading,
         text::{self, Lines, Text, count, counted},
     },
-    visit::Visit,
+    visit::{Visit, link},
 };
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -30,24 +32,37 @@ const SAMPLE_MS: i64 = 5000;
 
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let layout = Layout::read(visit.pool(), None).await?;
-    let (nodes, report, mirrors) = join3(Nodes::read(visit, &layout), report(visit), mirrors::summary(visit)).await;
+    let (nodes, health, mirrors) =
+        join3(Nodes::read(visit, &layout), last_health(visit), mirrors::summary(visit)).await;
 
     let offline = layout.partitions().filter(|partition| partition.leader.is_none()).count();
     let under_replicated = layout.partitions().filter(|partition| partition.is_under_replicated()).count();
     let (alive, down) = (layout.brokers.len(), nodes.down());
-    let found = |severity| report.iter().flat_map(|it| &it.findings).filter(|it| it.severity == severity).count();
+    let found =
+        |severity| health.iter().flat_map(|it| &it.report.findings).filter(|it| it.severity == severity).count();
+    let connectors = |state| health.iter().flat_map(|it| &it.connectors).filter(|it| it.1 == state).count();
+    let (failed, unassigned) = (connectors(State::Failed), connectors(State::Unassigned));
+    let silent = health.iter().flat_map(|it| &it.silent).next().map(|(server, _)| *server);
+    let has_failed_job = visit.account.last_job.borrow().as_ref().is_some_and(Result::is_err);
     let problems = [
+        ("bad", usize::from(nodes.is_quorum_lost), "The controllers have no majority".to_owned()),
         ("bad", offline, format!("{} offline", counted(offline, "partition"))),
         ("bad", down, format!("{} down", counted(down, "broker"))),
         ("bad", found(Severity::Error), format!("The doctor has found {}", counted(found(Severity::Error), "error"))),
+        ("bad", failed, format!("{} failed", counted(failed, "connector"))),
+        ("warn", nodes.silent(), format!("{} without an answer", counted(nodes.silent(), "broker"))),
         ("warn", under_replicated, format!("{} under-replicated", counted(under_replicated, "partition"))),
         ("warn", found(Severity::Warning), format!("The doctor has {}", counted(found(Severity::Warning), "warning"))),
+        ("warn", usize::from(silent.is_some()), format!("{} cannot be read", silent.unwrap_or_default())),
+        ("warn", unassigned, format!("{} without a worker", counted(unassigned, "connector"))),
+        ("warn", usize::from(has_failed_job), "Your last move failed: see Brokers".to_owned()),
     ];
-    let (tone, verdict) = match (problems.iter().find(|(_, number, _)| *number > 0), &report) {
-        (Some((tone, _, verdict)), _) => (*tone, verdict.as_str()),
-        (None, Some(report)) if report.skipped.is_empty() => ("good", "All is well"),
-        (None, Some(_)) => ("good", "No problem found"),
-        (None, None) => ("plain", "Checking…"),
+    let skipped = health.as_ref().map(|it| it.report.skipped.len());
+    let (tone, verdict) = match (problems.into_iter().find(|(_, number, _)| *number > 0), skipped) {
+        (Some((tone, _, verdict)), _) => (tone, verdict),
+        (None, Some(0)) => ("good", "All is well".to_owned()),
+        (None, Some(_)) => ("plain", "No problem found, but not all was checked".to_owned()),
+        (None, None) => ("plain", "Checking…".to_owned()),
     };
 
     let content = html! {
@@ -60,7 +75,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             (view::figure("Under-replicated", count(under_replicated)))
             (view::figure("Offline", count(offline)))
         }
-        div { @if let Some(report) = &report { (findings(report)) } }
+        div { @if let Some(health) = &health { (findings(health)) } }
         (charts(visit, &nodes.activities))
         (view::card("Nodes", nodes.table(visit, &layout)))
         (mirrors)
@@ -68,15 +83,15 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, "Overview", content))
 }
 
-/// Returns the doctor's last report. A new report is made in the background, because a dead broker can delay it.
-async fn report(visit: &Visit<'_>) -> Option<Rc<Report>> {
+/// Returns the result of the last checks. New ones run in the background, because a dead server can delay them.
+async fn last_health(visit: &Visit<'_>) -> Option<Rc<Health>> {
     let younger_than = |age| visit.account.report.borrow().clone().filter(|(made, _)| made.elapsed() < age);
     if younger_than(REPORT_INTERVAL).is_none() && visit.wants_all() && !visit.account.is_examined.replace(true) {
-        let (account, servers) = (Rc::clone(&visit.account), visit.servers.to_owned());
+        let (account, servers, connect) = (Rc::clone(&visit.account), visit.servers.to_owned(), visit.connect.cloned());
         let examination = spawn_local(async move {
-            let mut report = Box::pin(milena_doctor::examine(&mut account.pool.impatient_client())).await;
-            report.name_servers(&servers);
-            account.report.replace(Some((Instant::now(), Rc::new(report))));
+            let mut health = Box::pin(health::examine(&account, connect.as_ref())).await;
+            health.report.name_servers(&servers);
+            account.report.replace(Some((Instant::now(), Rc::new(health))));
             account.is_examined.set(false);
         });
         _ = timeout(Duration::from_secs(1), examination).await;
@@ -84,13 +99,26 @@ async fn report(visit: &Visit<'_>) -> Option<Rc<Report>> {
     younger_than(REPORT_INTERVAL * 3).map(|(_, report)| report)
 }
 
-fn findings(report: &Report) -> Markup {
+fn findings(Health { report, connectors, silent }: &Health) -> Markup {
     let tone = |severity| match severity {
         Severity::Error => "bad",
         Severity::Warning => "warn",
         Severity::Note => "plain",
     };
+    let (shown, more) = view::first(connectors);
     let list = html! {
+        @if !connectors.is_empty() {
+            details.finding id="connectors" {
+                summary { (view::badge("bad", "error")) "Connectors have failed, or lack a worker" }
+                ul { @for (name, state) in shown {
+                    li { a href=(link("connector", &[("name", name)])) { (Text(name)) } ": " (state.name()) }
+                } }
+                (more)
+            }
+        }
+        @for (server, reason) in silent {
+            details.finding { summary { (view::badge("warn", "warning")) (server) " cannot be read" } p { (Lines(reason)) } }
+        }
         @for finding in &report.findings {
             details.finding id=(finding.id) {
                 summary { (view::badge(tone(finding.severity), finding.severity.name())) (finding.title) }
@@ -106,7 +134,7 @@ fn findings(report: &Report) -> Markup {
             }
         }
     };
-    html! { @if !list.0.is_empty() { (view::card("The doctor's findings", list)) } }
+    html! { @if !list.0.is_empty() { (view::card("Findings", list)) } }
 }
 
 fn charts(visit: &Visit<'_>, activities: &Each<Activity>) -> Markup {

@@ -26,6 +26,9 @@ pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
     if !visit.wants_all() {
         return html! { .empty { span.loading {} } };
     }
+    if let Err(error) = crate::kafka::rights::may_describe_cluster(visit.pool()) {
+        return view::failure(&error);
+    }
     let moves = match visit.pool().read(running_moves).await {
         Ok(moves) => moves,
         Err(error) => return view::failure(&error),

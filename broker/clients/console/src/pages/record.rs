@@ -45,6 +45,7 @@ async fn decode(visit: &Visit<'_>, Content { key, value, headers }: &Content) ->
 }
 
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    visit.rights.learn_any_topic(visit.pool()).await;
     let Stored { content, timestamp, marker } = read(visit).await?;
     let place = ["name", "partition", "offset"].map(|parameter| (parameter, visit.text(parameter)));
     let [(_, name), (_, partition), (_, offset)] = place;

@@ -23,14 +23,14 @@ use crate::{
     decoder::{Basis, Budget, Decoded, Decoder, Reading},
     kafka::{
         cluster::{Layout, Topic},
-        filter::Filter,
+        filter::{Census, Conditions, Filter},
         log::{Entry, Flow, RETRY, Ranges, Reader},
         search::{Found, Order, Row, read_ranges, search, write_ranges},
     },
     view::{
-        self, badge,
+        self, badge, census,
         decoded::Snippet,
-        text::{self, Lines, TIME_FORMS, count, now_ms, parse_time},
+        text::{self, Lines, TIME_FORMS, Text, count, now_ms, parse_time},
     },
     visit::{Account, Visit, link},
 };
@@ -115,6 +115,8 @@ pub(super) struct Page {
     searched: i64,
     /// The number of offsets on all pages.
     all: i64,
+    /// The fields that this page and the pages before it have met.
+    census: Census,
 }
 
 impl Page {
@@ -126,9 +128,10 @@ impl Page {
         let read_before = visit.text("read").parse().unwrap_or(0).max(0);
         let all = offsets(&ranges).saturating_add(read_before);
         let mut decoder = visit.decoder(&topic.name);
-        let Found { rows, mut left, mut failures } =
+        let Found { rows, mut left, mut failures, mut census } =
             search(visit.pool(), topic, ranges, query.order, &query.filter, &mut decoder).await;
         let searched = all - offsets(&left);
+        census.add(census::read(visit.text("seen")));
 
         // The next page tries the partitions without a leader again.
         let rest = visit.fields.get("rest").map(read_ranges);
@@ -141,9 +144,10 @@ impl Page {
         let undecoded = decoder.problem.or_else(earlier);
         let mark = if undecoded.is_some() { "1" } else { "" };
         let next = (!left.is_empty()).then(|| {
-            visit.link_with(&[("rest", &write_ranges(&left)), ("read", &searched.to_string()), ("undecoded", mark)])
+            let (rest, read, seen) = (write_ranges(&left), searched.to_string(), census::write(&census));
+            visit.link_with(&[("rest", &rest), ("read", &read), ("seen", &seen), ("undecoded", mark)])
         });
-        Self { rows, failures, undecoded, next, searched, all }
+        Self { rows, failures, undecoded, next, searched, all, census }
     }
 
     /// Renders a note if the page has rows although some partitions cannot be read, and one if schemas are missing.
@@ -171,14 +175,21 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
     };
     let page = Page::read(visit, topic, &mut query).await;
 
-    let other = |route: &str| visit.link_with(&[("rest", ""), ("read", "")]).replacen("./topic", route, 1);
+    let other =
+        |route: &str| visit.link_with(&[("rest", ""), ("read", ""), ("seen", "")]).replacen("./topic", route, 1);
     let tail = (query.order == Order::NewestFirst).then(|| other("./tail"));
     let none = match page.failures.values().next() {
         Some(error) => view::failure(error),
         None if page.all == 0 => view::empty("No records here", "Produce one, or turn on Live and wait for it."),
-        None if page.next.is_none() => view::empty("No record matches", ""),
-        None => view::empty("No match so far", ""),
+        None => {
+            let title = if page.next.is_none() { "No record matches" } else { "No match so far" };
+            query
+                .filter
+                .conditions()
+                .map_or_else(|| view::empty(title, ""), |it| census::explain(title, it, &page.census))
+        }
     };
+    let columns: Vec<_> = query.filter.conditions().into_iter().flat_map(Conditions::columns).collect();
 
     html! {
         (controls(visit, None))
@@ -193,7 +204,9 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
                 a.button.small href=(other("./export")) download { "Export" }
             }
             .head {
-                span.zone { "Time (UTC)" } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
+                span.zone { "Time (UTC)" } span.number { "Partition" } span.number { "Offset" } span { "Key" }
+                @if !columns.is_empty() { span.columns { @for (_, name) in &columns { span { (Text(name)) } } } }
+                span { "Value" }
             }
             .rows { @for it in &page.rows { (row(topic, it)) } }
             @if page.rows.is_empty() { (none) }
@@ -268,7 +281,7 @@ async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: C
             if entry.marker.is_none() || entry.is_unreadable() {
                 let decoded = decoder.record(&entry.record);
                 // A record that cannot be decoded now may be a match.
-                if decoded.lacks_schema() || query.filter.accepts(entry, &decoded) {
+                if decoded.lacks_schema() || query.filter.judge(entry, &decoded, &mut Census::default()).is_some() {
                     write_line(&mut lines, entry, &decoded);
                 }
             }
@@ -378,6 +391,9 @@ fn row(topic: &Topic, row: &Row) -> Markup {
                     span {} span { (badge("plain", marker)) }
                 } @else {
                     code { (shown(&row.key)) }
+                    @if !row.fields.is_empty() { span.columns { @for field in &row.fields {
+                        @match field { Some(text) => code { (Text(text)) }, None => span.faint { "–" }, }
+                    } } }
                     code { @if let Some(outcome) = row.outcome { (badge(if outcome == "aborted" { "warn" } else { "plain" }, outcome)) " " } (shown(&row.value)) }
                 }
             }

@@ -78,11 +78,21 @@ async fn judge_and_register(
     let body =
         Json::parse(&body.to_string()).map_err(|error| Error::local("InvalidRequestException", error.to_string()))?;
     let path = format!("/subjects/{}/versions", escaped(subject));
-    let verdict =
-        registry::call(visit, "POST", &format!("/compatibility{path}?verbose=true"), Some(&body), READ_TIME).await?;
-
-    let is_compatible = verdict.get("is_compatible").and_then(Json::as_bool) == Some(true);
-    form.effect(describe(is_compatible, &verdict));
+    let asked =
+        registry::call(visit, "POST", &format!("/compatibility{path}?verbose=true"), Some(&body), READ_TIME).await;
+    let is_compatible = match asked {
+        Ok(verdict) => {
+            let is_compatible = verdict.get("is_compatible").and_then(Json::as_bool) == Some(true);
+            form.effect(describe(is_compatible, &verdict));
+            is_compatible
+        }
+        // Karapace lacks this request.
+        Err(error) if error.class.ends_with(registry::NO_SUCH_PATH) => {
+            form.effect(html! { p.notice { "The registry gives no verdict in advance. It checks the schema when you register it." } });
+            true
+        }
+        Err(error) => return Err(error),
+    };
     if !form.is_ready() || !is_compatible {
         return Ok(false);
     }

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::future::join3;
 use maud::{Markup, html};
-use milena_client::registry::{escaped, referred};
+use milena_client::registry::{escaped, referred, topic_of};
 use milena_schema::{Format, Json};
 
 use super::{Outcome, still};
@@ -43,6 +43,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
     let (shown, pager) = view::paged(visit, &names);
     let rows = html! { @for name in shown { tr { td.wrap { (subject_link(name, "")) } } } };
     let none = view::empty("No subjects", "You see a subject if you may describe its topic.");
+    visit.rights.learn_any_topic(visit.pool()).await;
     let content = html! {
         (heading(None, TITLE, action(visit, "primary", "Register schema", "./register-schema")))
         (view::filter(visit, "Filter subjects", html! {}))
@@ -78,6 +79,7 @@ async fn uses(visit: &Visit<'_>, id: i32) -> Outcome {
 
 /// Shows the `version` of a subject, and its differences from the version `against`.
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    visit.rights.learn_topic(visit.pool(), topic_of(visit.text("name"))).await;
     let name = visit.text("name");
     registry::check_visible(visit, name).await?;
     let (path, config) = (format!("/subjects/{}/versions", escaped(name)), format!("/config/{}", escaped(name)));

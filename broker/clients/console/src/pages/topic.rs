@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::join4;
+use futures_util::future::{join, join4};
 use maud::{Markup, html};
 use milena_client::{
     timestamp,
@@ -14,6 +14,7 @@ use crate::{
     kafka::{
         cluster::{self, Layout, Topic},
         configs::Owner,
+        rights::{self, Operation},
     },
     view::{
         self, action, badge,
@@ -26,7 +27,7 @@ use crate::{
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let name = visit.text("name");
     let (layout, topic) = Layout::of_topic(visit.pool(), name).await?;
-    let note = mirrors::note(visit, name).await;
+    let (note, ()) = join(mirrors::note(visit, name), visit.rights.learn_topic(visit.pool(), name)).await;
     let to = |route| link(route, &[("name", name)]);
     let subjects = visit.account.registry.is_some().then(|| link("subjects", &[("q", name)]));
     let actions = html! {
@@ -45,6 +46,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(match visit.text("tab") {
         "partitions" => live(visit, name, html! { (top) (Box::pin(partitions(visit, &layout, &topic)).await) }),
         "groups" => live(visit, name, html! { (top) (Box::pin(groups::table(visit, Some(name))).await?) }),
+        "configs" if !visit.rights.resource.get().may(Operation::DescribeConfigs) => {
+            let denial = rights::denial(Operation::DescribeConfigs, "this topic");
+            still(visit, name, html! { (top) (view::card("", view::failure(&denial))) })
+        }
         "configs" => live(visit, name, html! { (top) (configs::list(visit, Owner::Topic(name)).await) }),
         _ => still(visit, name, html! { (top) (Box::pin(records::list(visit, &topic)).await) }),
     })

@@ -88,6 +88,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         (view::select(visit, "kind", &kinds))
         (view::select(visit, "sort", &[("", "By name"), ("size", "Largest first"), ("rate", "Busiest first")]))
     };
+    visit.rights.learn_any_topic(visit.pool()).await;
     let content = html! {
         (heading(None, "Topics", view::action(visit, "primary", "Create topic", "./create-topic")))
         (view::filter(visit, "Filter topics", choices))

@@ -147,11 +147,12 @@ pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem:
     document("Log in", "entrance", form)
 }
 
-/// Renders the page that leads on to the sign-out of the identity provider.
+/// Renders the page that leads on to the sign-out of the identity provider. That address is too long for a header behind a proxy.
 pub(crate) fn signed_out(url: &str) -> Markup {
     let content =
         html! { .empty { strong { "You have logged out" } a href=(url) { "Sign out at your provider, too" } } };
-    document("Logged out", "entrance", super::card("", content))
+    let refresh = html! { meta http-equiv="refresh" content={ "0; url=" (url) }; };
+    document("Logged out", "entrance", html! { (refresh) (super::card("", content)) })
 }
 
 pub(crate) fn token_needed() -> Markup {

@@ -1,5 +1,6 @@
 //! Components for rendering pages. This module does no IO.
 
+pub(crate) mod census;
 pub(crate) mod chart;
 pub(crate) mod decoded;
 pub(crate) mod difference;
@@ -87,9 +88,10 @@ pub(crate) fn figure(label: &str, value: impl Render) -> Markup {
     html! { .figure { span { (label) } strong { (value) } } }
 }
 
-/// Renders a link to the form of an action, unless the console is read-only. `style` is the button's CSS class.
+/// Renders a link to the form of an action, unless the console is read-only or the user lacks the right. `style` is the button's CSS class.
 pub(crate) fn action(visit: &Visit<'_>, style: &str, label: &str, link: &str) -> Markup {
-    html! { @if visit.may_change { a.button.(style) href=(link) data-dialog { (label) } } }
+    let route = link.trim_start_matches("./").split('?').next().unwrap_or_default();
+    html! { @if visit.may_change && visit.rights.offer(visit.pool(), route) { a.button.(style) href=(link) data-dialog { (label) } } }
 }
 
 pub(crate) fn command(line: &str) -> Markup {

@@ -40,9 +40,10 @@ fn refresh(jwks: &Weak<Jwks>) {
         thread::sleep(TICK);
         age += TICK;
         // Anybody can name an unknown key, so that must not cause many requests to the provider.
-        let is_due = age >= jwks.refresh || age >= jwks.backoff_max && (failure.is_some() || jwks.take_miss());
+        let is_wanted = failure.is_some() || !jwks.has_fetched(jwks.wanted_fetch());
+        let is_due = age >= jwks.refresh || age >= jwks.backoff_max && is_wanted;
         if is_due || jwks.endpoint.path().is_some() {
-            let outcome = update(&jwks).err().map(|error| error.to_string());
+            let outcome = jwks.count_fetch(|| update(&jwks)).err().map(|error| error.to_string());
             if let Some(error) = outcome.as_ref().filter(|_| outcome != failure) {
                 tracing::warn!("Cannot refresh the keys of sasl.oauthbearer.jwks.endpoint.url: {error}");
             }

@@ -4,6 +4,7 @@
 
 mod default_password;
 mod jwks;
+mod super_users;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +43,9 @@ impl Sasl {
 fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigError> {
     let name = &listener.name;
     let server = sasl::server(config, name)?;
+    if let Some(warning) = super_users::warning(config.authorizer.as_deref(), server.user_claim()) {
+        tracing::warn!("Listener {name} {warning}");
+    }
     let has = |mechanism| server.mechanisms().any(|enabled| enabled == mechanism);
     match server.jwks() {
         Some(jwks) => jwks::follow(jwks).map_err(|error| sasl::about(name, &error))?,

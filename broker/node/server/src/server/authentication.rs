@@ -80,6 +80,10 @@ impl Authentication<'_> {
             let step = if may_block { milena_replica::env::blocking(receive) } else { receive() };
             match step {
                 ServerStep::ApiVersions => self.api_versions(frame).await?,
+                ServerStep::AwaitKeys => {
+                    milena_net::identity_provider::await_keys(self.server).await;
+                    continue;
+                }
                 ServerStep::Send(answer) => {
                     drop(frame);
                     self.send(&answer).await?;

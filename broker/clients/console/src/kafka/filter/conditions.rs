@@ -1,11 +1,14 @@
 //! Conditions on the fields of a record, such as `items.sku=A7 and total>=100 or header.source~shop`.
 
-use std::{cmp::Ordering, sync::LazyLock};
+use std::{borrow::Cow, cmp::Ordering, sync::LazyLock};
 
 use regex::Regex;
 use serde_json::Value;
 
 const EXAMPLE: &str = "such as customer.id=42 and total>100";
+/// The most fields that a result shows as columns, and the most characters of each.
+const COLUMNS_MAX: usize = 4;
+const CHARS_MAX: usize = 100;
 
 /// A quoted text, or a word that joins two conditions.
 static JOINTS: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*"|(?i)\s(and|or)(?:\s|$)"#));
@@ -43,6 +46,24 @@ enum Operator {
     Orders([Ordering; 2]),
 }
 
+/// What a search has met of the fields that its conditions name.
+#[derive(Default)]
+pub(crate) struct Census {
+    pub(crate) records: u64,
+    /// For each of [`Conditions::names`]: how many records had that field, and one of its values as JSON.
+    pub(crate) fields: Vec<(u64, Option<String>)>,
+}
+
+impl Census {
+    pub(crate) fn add(&mut self, Self { records, fields }: Self) {
+        self.records = self.records.saturating_add(records);
+        self.fields.resize(self.fields.len().max(fields.len()), (0, None));
+        for (own, (count, example)) in self.fields.iter_mut().zip(fields) {
+            *own = (own.0.saturating_add(count), own.1.take().or(example));
+        }
+    }
+}
+
 /// A key or a value.
 pub(super) struct Part<'a> {
     pub(super) bytes: Option<&'a [u8]>,
@@ -70,9 +91,47 @@ impl Conditions {
         Ok(Self(alternatives))
     }
 
-    pub(super) fn hold(&self, record: &Parts<'_>) -> bool {
-        self.0.iter().any(|all| all.iter().all(|condition| condition.holds(record)))
+    /// The name in each condition.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().flatten().map(|condition| condition.name.as_str())
     }
+
+    /// The names that get a column, each with the place of its first condition. The key and the value have columns anyway.
+    pub(crate) fn columns(&self) -> impl Iterator<Item = (usize, &str)> {
+        let is_first = |index, name| self.names().position(|it| it == name) == Some(index);
+        let names = self.names().enumerate().filter(move |(index, name)| is_first(*index, *name));
+        names.filter(|(_, name)| !["key", "value"].contains(name)).take(COLUMNS_MAX)
+    }
+
+    /// Counts the record's fields. If it matches, returns the value for each of [`Self::columns`].
+    pub(super) fn judge(&self, record: &Parts<'_>, census: &mut Census) -> Option<Vec<Option<String>>> {
+        let fields: Vec<_> = self.0.iter().flatten().map(|condition| condition.fields(record)).collect();
+        census.records += 1;
+        census.fields.resize(fields.len(), (0, None));
+        for ((count, example), found) in census.fields.iter_mut().zip(&fields).filter(|(_, found)| !found.is_empty()) {
+            *count += 1;
+            example.get_or_insert_with(|| shortened(&found[0].to_string()));
+        }
+
+        let mut found = fields.iter();
+        let mut holds =
+            |all: &Vec<Condition>| all.iter().zip(&mut found).filter(|(it, found)| !it.holds(found)).count() == 0;
+        self.0.iter().any(&mut holds).then(|| {
+            let text = |it: &Cow<'_, Value>| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
+            let column = |found: &[Cow<'_, Value>]| {
+                // An array comes before its elements, and a field may be found under two paths.
+                let mut texts: Vec<_> =
+                    found.iter().take(if found.first()?.is_array() { 1 } else { CHARS_MAX }).map(text).collect();
+                texts.dedup();
+                Some(shortened(&texts.join(", ")))
+            };
+            self.columns().map(|(index, _)| column(&fields[index])).collect()
+        })
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(CHARS_MAX).chain(text.chars().nth(CHARS_MAX).map(|_| '…')).collect()
 }
 
 impl Condition {
@@ -110,8 +169,8 @@ impl Condition {
         Ok(Self { name: name.to_owned(), path, operator, text, json })
     }
 
-    /// A name may mean several fields. One that fits is enough, but for `!=` none may be equal.
-    fn holds(&self, Parts { key, value, headers }: &Parts<'_>) -> bool {
+    /// A name may mean several fields.
+    fn fields<'a>(&self, Parts { key, value, headers }: &'a Parts<'_>) -> Vec<Cow<'a, Value>> {
         let as_text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
         let header = self.name.strip_prefix("header.").or_else(|| self.name.strip_prefix("headers."));
         let is_named = |name: &[u8]| name == self.name.as_bytes() || header.is_some_and(|it| name == it.as_bytes());
@@ -131,8 +190,11 @@ impl Condition {
                 }
             }
         }
-        fields.extend(&texts);
+        fields.into_iter().map(Cow::Borrowed).chain(texts.into_iter().map(Cow::Owned)).collect()
+    }
 
+    /// One field that fits is enough, but for `!=` none may be equal.
+    fn holds(&self, fields: &[Cow<'_, Value>]) -> bool {
         match self.operator {
             Operator::Equals => fields.iter().any(|field| self.equals(field)),
             Operator::Differs => !fields.is_empty() && !fields.iter().any(|field| self.equals(field)),
@@ -190,7 +252,10 @@ mod tests {
             "items":[{"sku":"A7","count":2},{"sku":"B1","count":10}],"day":"2027-03-04","name":"Tom and Jerry"}"#;
         let part = |text: &'static str| Part { bytes: Some(text.as_bytes()), json: serde_json::from_str(text).ok() };
         let record = Parts { key: part(r#"{"shop":3}"#), value: part(value), headers: vec![(b"retry.count", b"12")] };
-        let holds = |query: &str| Conditions::parse(query).unwrap_or_else(|problem| panic!("{problem}")).hold(&record);
+        let holds = |query: &str| {
+            let conditions = Conditions::parse(query).unwrap_or_else(|problem| panic!("{problem}"));
+            conditions.judge(&record, &mut Census::default()).is_some()
+        };
 
         let right = r#"id=9007199254740993; a.b=x; user.tags.0=new; user.tags=new; user.ok=true; zip=01; zip="01"; $.user.ok==true;
             items[0].sku=A7; items.sku=B1; items[*].count>9; total>=9.50; total=9.50; day<2027-04; name="Tom and Jerry"; name~JERRY;

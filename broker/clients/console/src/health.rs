@@ -1,0 +1,72 @@
+//! The slow checks behind the overview's verdict: the doctor, Kafka Connect and the schema registry.
+
+use std::time::Duration;
+
+use futures_util::future::join3;
+use milena_client::{Error, registry::Registry};
+use milena_doctor::Report;
+use tokio::time::timeout;
+
+use crate::{
+    connect::{Connect, State},
+    kafka::rights::{self, Operation},
+    pool::Pool,
+    registry, view,
+    visit::Account,
+};
+
+const REGISTRY_TIME: Duration = Duration::from_secs(5);
+
+/// What the checks have found. `report.skipped` lists all that could not run.
+pub(crate) struct Health {
+    pub(crate) report: Report,
+    /// The names of the connectors that have failed or lack a worker.
+    pub(crate) connectors: Vec<(String, State)>,
+    /// The servers that cannot be read, with the reason.
+    pub(crate) silent: Vec<(&'static str, String)>,
+}
+
+pub(crate) async fn examine(account: &Account, connect: Option<&Connect>) -> Health {
+    let (report, connectors, registry) =
+        join3(doctor(&account.pool), connectors(&account.pool, connect), registry(account.registry.as_ref())).await;
+
+    let (report, doctor) = report.map_or_else(|error| (Report::default(), Some(error)), |report| (report, None));
+    let failures =
+        [("The doctor", doctor), ("Kafka Connect", connectors.clone().err()), ("The schema registry", registry.err())];
+    let mut health = Health { report, connectors: connectors.unwrap_or_default(), silent: Vec::new() };
+    for (check, error) in failures.into_iter().filter_map(|(check, error)| Some((check, error?))) {
+        if view::status_of(&error) == 502 {
+            health.silent.push((check, error.message));
+        } else {
+            health.report.skip(check, error.message);
+        }
+    }
+    health
+}
+
+/// Without these rights, brokers would deny and log most of the doctor's requests.
+async fn doctor(pool: &Pool) -> Result<Report, Error> {
+    may_watch(pool)?;
+    Ok(Box::pin(milena_doctor::examine(&mut pool.impatient_client())).await)
+}
+
+fn may_watch(pool: &Pool) -> Result<(), Error> {
+    let may = pool.known.get().cluster.may(Operation::DescribeConfigs);
+    if may { Ok(()) } else { Err(rights::denial(Operation::DescribeConfigs, "the cluster")) }
+}
+
+async fn connectors(pool: &Pool, connect: Option<&Connect>) -> Result<Vec<(String, State)>, Error> {
+    let Some(connect) = connect else { return Ok(Vec::new()) };
+    may_watch(pool)?;
+    rights::check_cluster(pool, Operation::DescribeConfigs).await?;
+    let states = connect.connectors().await?.into_iter().map(|it| (it.name.clone(), it.state()));
+    Ok(states.filter(|(_, state)| matches!(state, State::Failed | State::Unassigned)).collect())
+}
+
+async fn registry(registry: Option<&Registry>) -> Result<(), Error> {
+    let Some(registry) = registry else { return Ok(()) };
+    let late = |_| Error::local("SchemaRegistryException", "The registry does not answer in time.");
+    let answer = timeout(REGISTRY_TIME, registry.call("GET", "/schemas/types", None)).await.map_err(late)?;
+    // An older registry lacks this path.
+    answer.map(drop).or_else(|error| if error.status == Some(404) { Ok(()) } else { Err(registry::failure(&error)) })
+}

@@ -1,0 +1,43 @@
+//! Finds super users whose name a user of an identity provider could take. Pure.
+
+use milena_metadata::authorizer::Authorizer;
+
+/// The claims that the usual providers assign themselves.
+const ASSIGNED: [&str; 8] = ["sub", "oid", "uid", "azp", "appid", "cid", "client_id", "clientId"];
+/// The claims whose values have an `@`.
+const ADDRESSES: [&str; 2] = ["email", "upn"];
+
+/// The rest of a warning that begins with the listener's name. `claim` names the user in a token.
+pub(super) fn warning(authorizer: Option<&Authorizer>, claim: Option<&str>) -> Option<String> {
+    let claim = claim.filter(|claim| !ASSIGNED.contains(claim))?;
+    let users = authorizer?.super_users.iter().map(ToString::to_string).filter(|it| it.starts_with("User:"));
+    let reachable: Vec<String> = users.filter(|it| it.contains('@') || !ADDRESSES.contains(&claim)).collect();
+    (!reachable.is_empty()).then(|| {
+        format!(
+            "reads the user from the claim {claim}, and super.users has {}. Anybody who can choose such a name at the identity \
+             provider becomes a super user. Reserve these names there, or change sasl.oauthbearer.sub.claim.name",
+            reachable.join(", ")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::principal::Principal;
+
+    use super::*;
+
+    #[test]
+    fn only_a_claim_that_could_have_the_name_of_a_super_user_is_reported() {
+        for (claim, user, warns) in [
+            ("preferred_username", "admin", true),
+            ("email", "ann@shop.test", true),
+            ("email", "admin", false),
+            ("sub", "admin", false),
+        ] {
+            let authorizer = Authorizer { super_users: [Principal::user(user)].into(), ..Authorizer::default() };
+            let warning = warning(Some(&authorizer), Some(claim));
+            assert_eq!(warning.is_some_and(|it| it.contains(&format!("User:{user}"))), warns, "{claim} {user}");
+        }
+    }
+}
