@@ -349,8 +349,8 @@ impl<'a> Pass<'a> {
     async fn heal(&mut self, jobs: Vec<(i32, Job)>, findings: &mut Vec<String>) -> bool {
         let mut has_changed = false;
         for (broker, job) in jobs {
-            // The replica may have healed by itself already.
-            let needs_no_repair = matches!(job, Job::Heal);
+            // The replica itself, or another comparison, may have made this repair already.
+            let needs_no_repair = matches!(job, Job::Heal | Job::Fill(_));
             match self.scrubber.run_job(broker, self.partition.place(), job).await {
                 Ok(Answer::Done(repairs)) => {
                     has_changed |= needs_no_repair || !repairs.is_empty();
