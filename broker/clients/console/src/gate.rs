@@ -15,11 +15,11 @@ use tokio::sync::Semaphore;
 
 use crate::{
     Cluster, Schemas,
-    kafka::rights::Rights,
     oidc::CALLBACK,
     pages,
     policy::{Entry, Policy},
     pool::Pool,
+    rights::Rights,
     sessions::{self, Attempts, LOGGER, Sessions},
     view::{self, frame},
     visit::{Account, Fields, Job, Visit, redirect},

@@ -15,7 +15,7 @@ use milena_net::SaslClient;
 use milena_sasl::{JvmOptions, Login, Opening};
 use tokio::time::timeout;
 
-use crate::kafka::rights::Known;
+use crate::rights::Known;
 
 const CLIENT_ID: &str = "milena-console";
 const CLIENT_AGE_MAX: Duration = Duration::from_mins(1);

@@ -12,12 +12,11 @@ use milena_http::{Request, Response};
 use tokio::task::AbortHandle;
 
 use crate::{
-    connect::Connect,
+    connect::{Connect, State},
     decoder::{Budget, Decoder},
-    health::Health,
-    kafka::rights::Rights,
     oidc::Grant,
     pool::Pool,
+    rights::Rights,
     sessions::LOGGER,
     view::text::Text,
 };
@@ -40,6 +39,15 @@ pub(crate) struct Account {
     pub(crate) plan: RefCell<Option<(u8, Rc<milena_rebalance::Plan>)>>,
     /// How the last rebalance or decommission of this user has ended: its notes, or the reason why it failed.
     pub(crate) last_job: RefCell<Option<Result<String, String>>>,
+}
+
+/// What the overview's checks have found. `report.skipped` lists all that could not run.
+pub(crate) struct Health {
+    pub(crate) report: milena_doctor::Report,
+    /// The names of the connectors that have failed or lack a worker.
+    pub(crate) connectors: Vec<(String, State)>,
+    /// The servers that cannot be read, with the reason.
+    pub(crate) silent: Vec<(&'static str, String)>,
 }
 
 /// The rebalance or decommission that this console runs. All users share it.

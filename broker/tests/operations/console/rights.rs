@@ -56,10 +56,11 @@ fn a_page_offers_only_allowed_actions_and_its_refreshes_cause_no_denial() {
             denials().iter().rposition(|line| line.contains(name))
         })
     };
+    let refresh_all = || refreshed.iter().for_each(|view| drop(reader.with("x-refresh", "1").get(view)));
+    // After a click, each page learns once what is denied.
+    refresh_all();
     let before = mark("first-mark");
-    for view in &refreshed {
-        reader.with("x-refresh", "1").get(view);
-    }
+    refresh_all();
     let after = mark("second-mark");
     let between = denials()[before..after].to_vec();
     assert!(between.iter().all(|line| line.contains("-mark")), "{between:#?}");

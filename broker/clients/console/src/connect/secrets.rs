@@ -219,7 +219,7 @@ mod tests {
     fn with_the_types_only_secrets_are_hidden() {
         let config = json!({
             "table.include.list": "public.customers", "publication.autocreate.mode": "filtered", "route": "${topic}-${timestamp}",
-            "license": "typed-1", "api.key": "named-2", "gcp.private.key": "named-3",
+            "license": "typed-1", "api.key": "named-2", "gcp.private.key": "other-3",
             "a.url": "jdbc:x://ann:in@url/4@db/shop", "b.url": "jdbc:x://db?user=ann&password=in-url-5&ssl=on",
             "c.url": "jdbc:oracle:thin:ann/in-url-6@db", "headers": "Accept: */*, Authorization: Bearer in-header-7",
         });
@@ -228,7 +228,7 @@ mod tests {
         let plain = "a.DebeziumException: Unable to create filtered publication for \"public\".\"customers\"";
         assert_eq!(config.exceptions_in(plain).unwrap(), plain);
 
-        let secrets = "typed-1 named-2 named-3 in@url/4 in-url-5 in-url-6 in-header-7 https://bob:unknown-8@host";
+        let secrets = "typed-1 named-2 other-3 in@url/4 in-url-5 in-url-6 in-header-7 https://bob:unknown-8@host";
         let expected =
             "‹license› ‹api.key› ‹gcp.private.key› ‹a.url› ‹b.url› ‹c.url› ‹headers› https://bob:‹hidden›@host";
         assert_eq!(config.exceptions_in(secrets).unwrap(), expected);

@@ -3,10 +3,7 @@
 //! The `check` functions guard what a server without ACLs would do. The rest only makes pages fit the user: they offer no action
 //! that a broker would refuse, and their refreshes repeat no request that it has denied and logged.
 
-use std::{
-    cell::Cell,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{
     DescribeClusterRequest, MetadataRequest, list_groups_response::ListedGroup, metadata_request::MetadataRequestTopic,
@@ -15,7 +12,11 @@ use milena_client::{Error, To, check, topic_name};
 use tokio::time::timeout;
 
 use super::groups;
-use crate::pool::Pool;
+pub(crate) use crate::rights::{Operation, denial};
+use crate::{
+    pool::Pool,
+    rights::{Allowed, Known, Rights},
+};
 
 /// The version of Metadata that first tells the operations.
 const OPERATIONS_VERSION: i16 = 8;
@@ -23,58 +24,6 @@ const OPERATIONS_VERSION: i16 = 8;
 const KNOWN_FOR: Duration = Duration::from_mins(5);
 /// How long a page waits for the user's rights.
 const ASK_TIME: Duration = Duration::from_secs(1);
-
-/// An operation of an ACL, with Kafka's code.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Operation {
-    Read = 3,
-    Write = 4,
-    Create = 5,
-    Delete = 6,
-    Alter = 7,
-    Describe = 8,
-    DescribeConfigs = 10,
-    AlterConfigs = 11,
-}
-
-/// The operations that a user may do on one resource. A negative number means that no broker has told them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Allowed(i32);
-
-impl Default for Allowed {
-    fn default() -> Self {
-        Self(i32::MIN)
-    }
-}
-
-impl Allowed {
-    fn has(self, operation: Operation) -> bool {
-        self.0 & (1 << operation as u8) != 0
-    }
-
-    /// Whether a request is worth trying.
-    pub(crate) fn may(self, operation: Operation) -> bool {
-        self.0 < 0 || self.has(operation)
-    }
-
-    fn require(self, operation: Operation, resource: &str) -> Result<(), Error> {
-        if self.has(operation) { Ok(()) } else { Err(denial(operation, resource)) }
-    }
-}
-
-pub(crate) fn denial(operation: Operation, resource: &str) -> Error {
-    let also = if matches!(operation, Operation::Describe) { "" } else { "Describe and " };
-    Error::local("AuthorizationException", format!("You need {also}{operation:?} on {resource}."))
-}
-
-/// What the console remembers of a user's rights from one click to the next.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Known {
-    since: Option<Instant>,
-    pub(crate) cluster: Allowed,
-    /// On at least one topic, once a page has asked.
-    any_topic: Option<Allowed>,
-}
 
 /// Asks for the user's rights on the cluster. The refresh of a page does that only if they are old.
 pub(crate) async fn renew(pool: &Pool, is_refresh: bool) {
@@ -91,15 +40,6 @@ pub(crate) async fn renew(pool: &Pool, is_refresh: bool) {
 pub(crate) fn may_describe_cluster(pool: &Pool) -> Result<(), Error> {
     let may = pool.known.get().cluster.may(Operation::Describe);
     if may { Ok(()) } else { Err(denial(Operation::Describe, "the cluster")) }
-}
-
-/// The user's rights on what one page shows.
-#[derive(Default)]
-pub(crate) struct Rights {
-    /// On its topic or its group.
-    pub(crate) resource: Cell<Allowed>,
-    /// On at least one topic. The names that an ACL's prefix would allow are unknown.
-    any_topic: Cell<Allowed>,
 }
 
 impl Rights {
@@ -122,24 +62,6 @@ impl Rights {
     pub(crate) async fn learn_group(&self, pool: &Pool, group: &ListedGroup) {
         let allowed = async { Ok(Allowed(groups::describe_classic(pool, group).await?.authorized_operations)) };
         self.resource.set(briefly(allowed).await);
-    }
-
-    /// Whether a page offers the action with this route.
-    pub(crate) fn offer(&self, pool: &Pool, route: &str) -> bool {
-        let (cluster, resource, any_topic) = (pool.known.get().cluster, self.resource.get(), self.any_topic.get());
-        match route {
-            "create-topic" => cluster.may(Operation::Create) || any_topic.may(Operation::Create),
-            "send-again" => any_topic.may(Operation::Write),
-            "register-schema" => resource.may(Operation::Write) && any_topic.may(Operation::Write),
-            "produce" => resource.may(Operation::Write),
-            "reset-offsets" => resource.may(Operation::Read),
-            "add-partitions" => resource.may(Operation::Alter),
-            "configure-topic" | "delete-schema" => resource.may(Operation::AlterConfigs),
-            "delete-topic" | "delete-records" | "delete-group" => resource.may(Operation::Delete),
-            "configure-broker" | "set-quota" | "delete-quota" => cluster.may(Operation::AlterConfigs),
-            // Users, ACLs, moves and connectors.
-            _ => cluster.may(Operation::Alter),
-        }
     }
 }
 

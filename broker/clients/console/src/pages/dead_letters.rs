@@ -27,12 +27,16 @@ const TITLE: &str = "Dead letters";
 
 /// Renders the part of a share group's page that names its dead-letter topic. It is empty if the group has none.
 pub(super) async fn summary(visit: &Visit<'_>, id: &str) -> Markup {
-    let name = match dead_letter_topic(visit.pool(), id).await {
+    let name = match visit
+        .pool()
+        .unless_denied(&format!("configs of group {id}"), dead_letter_topic(visit.pool(), id))
+        .await
+    {
         Ok(Some(name)) => name,
         Ok(None) => return Markup::default(),
         Err(error) => return view::card(TITLE, view::failure(&error)),
     };
-    let found = Layout::of_topic(visit.pool(), &name).await;
+    let found = visit.pool().unless_denied(&format!("topic {name}"), Layout::of_topic(visit.pool(), &name)).await;
     html! {
         section.card {
             header {

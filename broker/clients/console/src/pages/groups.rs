@@ -15,7 +15,6 @@ use crate::{
     kafka::{
         cluster::{Layout, Offsets},
         groups::{self, Unread},
-        rights::Operation,
     },
     view::{
         self, action, badge, cell,
@@ -133,8 +132,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     };
 
     visit.rights.learn_group(visit.pool(), &listed).await;
-    let has_letters = kind == GroupKind::Share && visit.rights.resource.get().may(Operation::DescribeConfigs);
-    let letters = if has_letters { Box::pin(dead_letters::summary(visit, id)).await } else { Markup::default() };
+    let letters =
+        if kind == GroupKind::Share { Box::pin(dead_letters::summary(visit, id)).await } else { Markup::default() };
     let coordinator = described.as_ref().ok().map(|group| format!("Node {}", group.coordinator));
     let total = standing.total_lag(&ends);
     let to = |route| link(route, &[("id", id)]);

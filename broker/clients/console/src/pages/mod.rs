@@ -8,6 +8,7 @@ mod dead_letters;
 mod encoding;
 mod group_actions;
 mod groups;
+mod health;
 mod mirrors;
 mod overview;
 mod produce;

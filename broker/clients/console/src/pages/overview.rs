@@ -12,10 +12,9 @@ use milena_client::activity::{Activity, Sample};
 use milena_doctor::Severity;
 use tokio::{task::spawn_local, time::timeout};
 
-use super::{Outcome, brokers::Nodes, live, mirrors};
+use super::{Outcome, brokers::Nodes, health, live, mirrors};
 use crate::{
     connect::State,
-    health::{self, Health},
     kafka::cluster::{Each, Layout},
     view::{
         self,
@@ -23,7 +22,7 @@ use crate::{
         frame::heading,
         text::{self, Lines, Text, count, counted},
     },
-    visit::{Visit, link},
+    visit::{Health, Visit, link},
 };
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);

@@ -91,7 +91,7 @@ pub(crate) fn figure(label: &str, value: impl Render) -> Markup {
 /// Renders a link to the form of an action, unless the console is read-only or the user lacks the right. `style` is the button's CSS class.
 pub(crate) fn action(visit: &Visit<'_>, style: &str, label: &str, link: &str) -> Markup {
     let route = link.trim_start_matches("./").split('?').next().unwrap_or_default();
-    html! { @if visit.may_change && visit.rights.offer(visit.pool(), route) { a.button.(style) href=(link) data-dialog { (label) } } }
+    html! { @if visit.may_change && visit.rights.offer(visit.pool().known.get().cluster, route) { a.button.(style) href=(link) data-dialog { (label) } } }
 }
 
 pub(crate) fn command(line: &str) -> Markup {

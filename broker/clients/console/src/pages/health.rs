@@ -12,21 +12,12 @@ use crate::{
     kafka::rights::{self, Operation},
     pool::Pool,
     registry, view,
-    visit::Account,
+    visit::{Account, Health},
 };
 
 const REGISTRY_TIME: Duration = Duration::from_secs(5);
 
-/// What the checks have found. `report.skipped` lists all that could not run.
-pub(crate) struct Health {
-    pub(crate) report: Report,
-    /// The names of the connectors that have failed or lack a worker.
-    pub(crate) connectors: Vec<(String, State)>,
-    /// The servers that cannot be read, with the reason.
-    pub(crate) silent: Vec<(&'static str, String)>,
-}
-
-pub(crate) async fn examine(account: &Account, connect: Option<&Connect>) -> Health {
+pub(super) async fn examine(account: &Account, connect: Option<&Connect>) -> Health {
     let (report, connectors, registry) =
         join3(doctor(&account.pool), connectors(&account.pool, connect), registry(account.registry.as_ref())).await;
 
