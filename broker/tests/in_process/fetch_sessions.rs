@@ -29,7 +29,7 @@ use milena_storage::SimDisk;
 
 use crate::client::requests::produce_to;
 use crate::client::{Client, PATIENCE, encoded, frame, text, topic_name};
-use crate::partition::{Fixture, LOCAL, NOW, append, batch, elect, follow, run};
+use crate::partition::{Fixture, LOCAL, NOW, OTHER, append, batch, elect, run};
 use crate::support::lone_config;
 
 const BY_NAME: i16 = 12;
@@ -303,7 +303,7 @@ fn a_partition_is_planned_only_after_a_change() {
 #[test]
 fn a_follower_reports_the_log_start_that_it_takes_from_its_leader() {
     let (fixture, mut slots) = (Fixture::new(i64::MAX), Slots::default());
-    follow(&fixture.partition);
+    elect(&fixture.partition, OTHER, 1, &[LOCAL, OTHER]);
     let answer_with = |records: &[u8], log_start_offset| {
         let (_, fetch) = fixture.partition.next_fetch().unwrap();
         let answer =

@@ -99,12 +99,6 @@ pub(crate) fn elect(partition: &Arc<Partition>, leader: i32, leader_epoch: i32, 
     partition.follow_metadata(&registration, &MetadataImage::default()).unwrap();
 }
 
-/// Lets the other broker lead. The topic id is synced, so the first records are appended at once.
-pub(crate) fn follow(partition: &Arc<Partition>) {
-    elect(partition, OTHER, 1, &[LOCAL, OTHER]);
-    partition.with_log_blocking(|log| log.flush(NOW)).unwrap();
-}
-
 pub(crate) fn batch(value: &str) -> BytesMut {
     let mut builder = BatchBuilder::new();
     builder.append(NOW, None, Some(value.as_bytes()), []);
@@ -353,7 +347,7 @@ async fn the_last_leader_refuses_when_the_handover_is_over() {
 #[test]
 fn a_follower_fetches_again_after_a_wrong_checksum() {
     let Fixture { partition, .. } = &Fixture::new(i64::MAX);
-    follow(partition);
+    elect(partition, OTHER, 1, &[LOCAL, OTHER]);
     let answer_with = |records: &[u8]| {
         let (_, fetch) = partition.next_fetch().unwrap();
         assert_eq!(fetch.fetch_offset, 0);

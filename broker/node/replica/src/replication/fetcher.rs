@@ -327,7 +327,12 @@ impl Fetcher {
         let name = &partition.topic_partition;
         let answer = match *answer {
             Answer::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
-                self.node.replication_quotas.follower.record(name, records.len(), self.node.clock.monotonic());
+                let quota = &self.node.replication_quotas.follower;
+                quota.record(name, records.len(), self.node.clock.monotonic());
+                // The other partitions must not wait for a sync, so the records are fetched again. But a throttle would count them twice.
+                if !records.is_empty() && !quota.is_throttled(name) && partition.pause_for_topic_id().await {
+                    return false;
+                }
                 LeadersAnswer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
             }
             Answer::Other(answer) => LeadersAnswer::Other(answer),
@@ -352,7 +357,7 @@ impl Fetcher {
                 }
                 is_useful
             }
-            // The partition waits for the tier, or for the sync of its topic id.
+            // The partition waits for what it needs of the tier.
             Err(AppendFailure::Partition(PartitionError::Refused(Refusal::OffsetNotAvailable))) => false,
             Err(error) => {
                 if failures == 0 {

@@ -54,6 +54,12 @@ impl Partition {
         self.host.following.ask(self);
     }
 
+    /// Returns true if an append would first sync the topic id. The committer then syncs it, and fetches stop until it has.
+    pub async fn pause_for_topic_id(&self) -> bool {
+        let mut log = self.lock().await;
+        !self.is_offline() && self.await_topic_id(&mut log)
+    }
+
     /// The leader has sent an answer that it read for the position `read_for`. It is dropped unless this log ends there.
     /// `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer was of no use, and the next fetch would
     /// get it again.
@@ -88,16 +94,11 @@ impl Partition {
             }
         };
         let has_only_offsets = matches!(answer, FetchAnswer::Records { batches: None, .. });
-        let has_batches = matches!(answer, FetchAnswer::Records { batches: Some(_), .. });
         let row = FetchRow::new(read_for, answer, batches);
 
         let mut log = self.lock().await;
         if self.is_offline() {
             return Err(Refusal::Offline.into());
-        }
-        // The append would sync, and the fetcher's other partitions would wait. The records are fetched again afterwards.
-        if has_batches && self.await_topic_id(&mut log) {
-            return Err(Refusal::OffsetNotAvailable.into());
         }
         let (mut opened, is_stale) = (None, self.host.integrity.of(self.place(), |it| it.stale.is_some()));
         self.decide(&mut log, |core, context| {
