@@ -65,7 +65,8 @@ fn a_page_offers_only_allowed_actions_and_its_refreshes_cause_no_denial() {
     let between = denials()[before..after].to_vec();
     assert!(between.iter().all(|line| line.contains("-mark")), "{between:#?}");
 
-    allow("--operation Write --topic orders", "produce reset-offsets send-again");
+    allow("--operation Write --topic orders", "produce reset-offsets");
+    allow("--operation Read --topic orders", "produce reset-offsets send-again");
     let all_on_topic =
         "add-partitions configure-topic create-topic delete-records delete-topic produce reset-offsets send-again";
     allow("--operation All --topic ord --resource-pattern-type prefixed", all_on_topic);
