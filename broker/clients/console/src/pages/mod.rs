@@ -1,6 +1,7 @@
 //! The routes. A page only reads; an action shows its form for GET and acts for POST.
 
 mod brokers;
+mod census;
 mod clients;
 mod configs;
 mod connectors;

@@ -18,7 +18,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::Outcome;
+use super::{Outcome, census};
 use crate::{
     decoder::{Basis, Budget, Decoded, Decoder, Reading},
     kafka::{
@@ -28,7 +28,7 @@ use crate::{
         search::{Found, Order, Row, read_ranges, search, write_ranges},
     },
     view::{
-        self, badge, census,
+        self, badge,
         decoded::Snippet,
         text::{self, Lines, TIME_FORMS, Text, count, now_ms, parse_time},
     },

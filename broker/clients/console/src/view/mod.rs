@@ -1,6 +1,5 @@
 //! Components for rendering pages. This module does no IO.
 
-pub(crate) mod census;
 pub(crate) mod chart;
 pub(crate) mod decoded;
 pub(crate) mod difference;

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
-use super::text::{Text, count, counted};
-use crate::kafka::filter::{Census, Conditions};
+use crate::{
+    kafka::filter::{Census, Conditions},
+    view::text::{Text, count, counted},
+};
 
 /// Says for each field how many records had it, and shows one of its values.
-pub(crate) fn explain(title: &str, conditions: &Conditions, Census { records, fields }: &Census) -> Markup {
+pub(super) fn explain(title: &str, conditions: &Conditions, Census { records, fields }: &Census) -> Markup {
     let mut named = BTreeSet::new();
     let lines = conditions.names().zip(fields).filter(|(name, _)| named.insert(*name));
     let all = counted(*records as usize, "record");
@@ -26,13 +28,13 @@ pub(crate) fn explain(title: &str, conditions: &Conditions, Census { records, fi
 }
 
 /// Encodes the counts as a link parameter, so that the next page adds to them.
-pub(crate) fn write(Census { records, fields }: &Census) -> String {
+pub(super) fn write(Census { records, fields }: &Census) -> String {
     let counts = [records].into_iter().chain(fields.iter().map(|(count, _)| count)).filter(|_| *records > 0);
     counts.map(ToString::to_string).collect::<Vec<_>>().join(".")
 }
 
 /// Decodes the output of [`write()`].
-pub(crate) fn read(text: &str) -> Census {
+pub(super) fn read(text: &str) -> Census {
     let mut counts = text.split('.').map(|count| u64::from(count.parse::<u32>().unwrap_or(0)));
     Census { records: counts.next().unwrap_or(0), fields: counts.map(|count| (count, None)).collect() }
 }
