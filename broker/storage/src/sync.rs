@@ -66,8 +66,8 @@ impl UnsyncedFiles {
         !self.segments.is_empty()
     }
 
-    /// Narrows a handle for the whole log, which could give the device a whole segment at once. The result is one write-back of the
-    /// oldest segment that needs it, or first the sync of the segments before that one. If none needs it, the handle stays whole.
+    /// Limits a sync of the whole log to one step, so that the device does not get a whole segment at once. The step writes back a part
+    /// of the oldest segment that needs a write-back, but earlier segments are synced first. Without such a segment, it syncs the log.
     pub(crate) fn next_piece(&self, mut whole: SyncHandle, active: &Arc<Segment>) -> SyncHandle {
         let all = || self.segments.iter().map(|(_, segment)| segment).chain([active]);
         let Some((written_count, behind)) = all().enumerate().find(|(_, segment)| segment.needs_write_back()) else {

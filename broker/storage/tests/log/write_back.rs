@@ -67,7 +67,7 @@ fn after_a_failed_sync_or_write_back_no_other_sync_succeeds() {
     }
 }
 
-/// After a crash the active segment waits for a sync. It rolled during that sync, which then counted for its later records too.
+/// A recovered segment rolled while it was being synced. Records appended during that sync wrongly counted as durable.
 #[test]
 fn a_recovered_segment_that_rolls_during_its_sync_is_synced_again() {
     for seed in 0..10 {

@@ -80,7 +80,7 @@ pub(crate) async fn describe(pool: &Pool, group: &ListedGroup) -> Result<Group, 
     read(pool, group, async |client| Box::pin(GroupKind::of(group).describe(client, &group.group_id)).await).await
 }
 
-/// Asks DescribeGroups, with the user's operations. Up to version 5, it tells these for a group of any type.
+/// Sends DescribeGroups. Up to version 5, the response has the user's authorized operations for a group of any type.
 pub(crate) async fn describe_classic(pool: &Pool, group: &ListedGroup) -> Result<DescribedGroup, Error> {
     let request = |version| {
         let request = DescribeGroupsRequest::default().with_groups(vec![group.group_id.clone()]);

@@ -20,7 +20,7 @@ use crate::{
 
 /// The version of Metadata that first tells the operations.
 const OPERATIONS_VERSION: i16 = 8;
-/// How long the refreshes of a page rely on what the console knows.
+/// How long automatic page refreshes use the cached rights of the user.
 const KNOWN_FOR: Duration = Duration::from_mins(5);
 /// How long a page waits for the user's rights.
 const ASK_TIME: Duration = Duration::from_secs(1);

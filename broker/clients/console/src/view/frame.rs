@@ -147,7 +147,7 @@ pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem:
     document("Log in", "entrance", form)
 }
 
-/// Renders the page that leads on to the sign-out of the identity provider. That address is too long for a header behind a proxy.
+/// Renders a page that sends the browser to the identity provider's sign-out URL. A proxy may refuse so long a `Location` header.
 pub(crate) fn signed_out(url: &str) -> Markup {
     let content =
         html! { .empty { strong { "You have logged out" } a href=(url) { "Sign out at your provider, too" } } };

@@ -144,7 +144,7 @@ impl Partition {
         self.on_log_changed(log);
         self.request_synced_mark(log);
         if registration.adding_replicas.contains(&self.host.id) {
-            // Its first fetch will probably be large, and would have to be repeated.
+            // Sync the topic id now. Otherwise the new replica would drop its first fetch response, which is often large.
             self.await_topic_id(log);
         }
 
