@@ -42,12 +42,13 @@ pub async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// Tells the controller which replicas have failed, are missing or are back. The broker must stay fenced unless this returns true:
-/// the controller could elect a replica that has lost its records.
+/// Reports the state of the replicas and the cordoned log dirs to the controller. The broker must stay fenced unless this returns true:
+/// the controller could elect a replica that has lost its records, or place a new one in a cordoned log dir.
 pub async fn told_at_start(node: &ReplicaNode) -> bool {
     let deadline = Instant::now() + node.quorum.registration_timeout;
     while !(told_of_integrity(node, &Scope::ALL).await
         && told_where_all_lie(node, &Scope::ALL).await
+        && node.report_cordoned(TIMEOUT).await
         && LogReporter::default().told(node, &Scope::ALL).await)
     {
         if Instant::now() >= deadline || node.controller.failure().is_some() {
