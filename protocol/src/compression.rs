@@ -119,7 +119,7 @@ pub enum CompressionError {
     #[error("the content of the lz4 frame does not have the declared checksum or size")]
     WrongContent,
     /// The stream holds more than the caller wants.
-    #[error("{} data holds more than {max_output} bytes", codec.name())]
+    #[error("{} data decompresses to more than {max_output} bytes", codec.name())]
     TooLarge {
         /// The codec that was asked.
         codec: Codec,
@@ -347,7 +347,7 @@ fn decode_lz4_frame(
     let codec = Codec::Lz4;
     let broken = |reason: &str| CompressionError::Corrupt { codec, reason: reason.to_owned() };
     if !header.starts_with(&LZ4_MAGIC) {
-        return Err(broken("no lz4 frame"));
+        return Err(broken("not an lz4 frame"));
     }
     let flags = header.get(4).copied().unwrap_or_default();
     if flags & LZ4_BLOCKS_ARE_INDEPENDENT == 0 {
@@ -355,7 +355,7 @@ fn decode_lz4_frame(
     }
     let mut frame = lz4::Decoder::new(header.chain(rest)).map_err(|error| corrupt(codec, &error))?;
     read_bounded(codec, &mut frame, max_output, output)?;
-    frame.finish().1.map_err(|_| broken("the frame has no end"))
+    frame.finish().1.map_err(|_| broken("the frame has no end mark"))
 }
 
 /// No frame at all is an empty stream, as for `ZstdInputStream`. zstd reserves the window that a frame declares, at
@@ -396,14 +396,14 @@ fn unsnappy(mut input: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result
     while !input.is_empty() {
         // A stream may be several streams one after the other, each with a header.
         if input.starts_with(XERIAL_MAGIC) {
-            input = input.get(XERIAL_HEADER_BYTES..).ok_or_else(|| broken("the stream's header is cut off"))?;
+            input = input.get(XERIAL_HEADER_BYTES..).ok_or_else(|| broken("the stream's header is truncated"))?;
             continue;
         }
         // Fewer bytes than a length end the stream, as in `SnappyInputStream.hasNextChunk`.
         let Some(length) = i32_at(input, 0) else { return Ok(()) };
         let length = usize::try_from(length).map_err(|_| broken("a block's length is negative"))?;
         let rest = input.get(4..).unwrap_or_default();
-        let (block, rest) = rest.split_at_checked(length).ok_or_else(|| broken("a block is cut off"))?;
+        let (block, rest) = rest.split_at_checked(length).ok_or_else(|| broken("a block is truncated"))?;
         unsnappy_block(block, max_output, output)?;
         input = rest;
     }

@@ -73,7 +73,7 @@ pub fn encode_epochs(epochs: &LeaderEpochs) -> Vec<u8> {
 pub fn decode_epochs(bytes: &[u8]) -> Result<LeaderEpochs, String> {
     // A power cut can take the end of the file: an offset without its last digits would still be a number.
     if !bytes.is_empty() && !bytes.ends_with(b"\n") {
-        return Err("the last line is not whole".to_owned());
+        return Err("the last line is incomplete".to_owned());
     }
     let entries = decode(bytes, |words| match words {
         [epoch, offset] => Some(EpochStart { leader_epoch: epoch.parse().ok()?, start_offset: offset.parse().ok()? }),

@@ -106,7 +106,9 @@ pub trait Disk: Send + Sync + Debug {
         match self.metadata(path) {
             Ok(_) => Ok(true),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(false),
-            Err(error) => Err(io::Error::new(error.kind(), format!("cannot look for {}: {error}", path.display()))),
+            Err(error) => {
+                Err(io::Error::new(error.kind(), format!("cannot check whether {} exists: {error}", path.display())))
+            }
         }
     }
 

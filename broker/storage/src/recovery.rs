@@ -407,7 +407,10 @@ impl Loader<'_> {
 
             if is_hole || segment.base_offset() < end {
                 if is_flushed {
-                    let reason = format!("the segment begins at offset {} where {end} is next", segment.base_offset());
+                    let reason = format!(
+                        "the segment begins at offset {}, but offset {end} was expected",
+                        segment.base_offset()
+                    );
                     return Err(CorruptFile { path: segment.path(LOG), position: 0, reason }.into());
                 }
                 self.remove_segments_from(tail, index)?;

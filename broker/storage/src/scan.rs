@@ -74,10 +74,10 @@ impl<'a> HeaderScan<'a> {
         let header = header_of(self.buffered(position)).map_err(|error| bad(position, &error))?;
         let next = position + header.size_in_bytes() as u64;
         if next > self.limit {
-            return Err(bad(position, "the batch reaches beyond the end of the file"));
+            return Err(bad(position, "the batch extends beyond the end of the file"));
         }
         if header.last_offset_delta < 0 || header.base_offset < 0 || header.last_offset() < header.base_offset {
-            return Err(bad(position, "the batch has impossible offsets"));
+            return Err(bad(position, "the batch has invalid offsets"));
         }
         self.position = next;
         Ok(Some((position, header)))
@@ -176,7 +176,7 @@ impl<'a> BatchScan<'a> {
 fn header_within(bytes: &[u8], range: Range<u64>) -> Result<BatchHeader, ScanError> {
     let header = header_of(bytes).map_err(|error| bad(range.start, &error))?;
     if header.size_in_bytes() as u64 > range.end - range.start {
-        return Err(bad(range.start, "the batch reaches beyond the end of the file"));
+        return Err(bad(range.start, "the batch extends beyond the end of the file"));
     }
     Ok(header)
 }
@@ -195,7 +195,7 @@ fn verify(bytes: &[u8], position: u64, header: BatchHeader) -> Result<ScannedBat
         return Err(bad(position, "the batch has a wrong checksum"));
     }
     if header.last_offset_delta < 0 || header.base_offset < 0 || header.last_offset() < header.base_offset {
-        return Err(bad(position, "the batch has impossible offsets"));
+        return Err(bad(position, "the batch has invalid offsets"));
     }
     Ok(ScannedBatch { position, header, batch, bytes: bytes.get(..header.size_in_bytes()).unwrap_or_default() })
 }

@@ -60,9 +60,9 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerStateEntry)>, &'s
     }
     let count = usize::try_from(fields.i32().ok_or("shorter than its header")?).map_err(|_| "negative count")?;
     if fields.0.len() != count.saturating_mul(ENTRY_BYTES) {
-        return Err("length and count differ");
+        return Err("its length does not match its number of entries");
     }
-    (0..count).map(|_| fields.entry().ok_or("shorter than its count")).collect()
+    (0..count).map(|_| fields.entry().ok_or("too short for its number of entries")).collect()
 }
 
 struct Fields<'a>(&'a [u8]);

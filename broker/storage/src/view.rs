@@ -471,7 +471,8 @@ impl View {
             let Some(first) = segment.find(start, limit)? else {
                 let next = self.end_of(index);
                 if start.max(segment.base_offset()) < next && !self.may_end_early(index) {
-                    let reason = format!("it ends before offset {start}, and the next segment begins at {next}");
+                    let reason =
+                        format!("the segment ends before offset {start}, but the next segment begins at {next}");
                     return Err(CorruptFile { path: segment.path(LOG), position: limit, reason }.into());
                 }
                 continue;

@@ -57,7 +57,7 @@ pub enum MessageSetError {
         computed: u32,
     },
     /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: a key or a value reaches over the end of its message.
-    #[error("a key or a value reaches over the end of its message")]
+    #[error("a key or value extends beyond the end of its message")]
     Structure,
     /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: an id of 5 to 7.
     #[error("Unknown compression type id: {id}")]

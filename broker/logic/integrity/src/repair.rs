@@ -66,29 +66,32 @@ pub enum Obstacle {
     #[error("no other replica can be read")]
     NoSource,
     /// The operator can start that broker, or give the records up.
-    #[error("broker {0} may have its oldest records, and does not give them")]
+    #[error("broker {0} may have the missing oldest records, but does not provide them")]
     AwaitsBroker(i32),
     /// The controller is about to elect another replica.
-    #[error("it still leads the partition; a complete replica takes over from milena.version 7 on")]
+    #[error("this replica is still the leader; with milena.version 7 or later, a complete replica takes over")]
     StillLeads,
     /// The operator can accept the loss with `--prefer` and this broker.
-    #[error("no complete replica has all its records. If none returns, verify the partition with --prefer {0}")]
+    #[error(
+        "no complete replica has all its records. If none comes back online, verify the partition with --prefer {0}"
+    )]
     NoCompleteReplica(i32),
     /// This log has diverged from that of an incomplete leader. Only the operator can choose between them.
     #[error(
-        "its leader is incomplete, and has other records. To keep this log, stop broker {0} and elect another leader. \
-         To keep the leader's, verify the partition with --prefer {0}"
+        "the leader's log is incomplete and has different records. To keep this replica's log, stop broker {0} and \
+         elect another leader. To keep the leader's log, verify the partition with --prefer {0}"
     )]
     DivergedFromIncomplete(i32),
     /// The partition has no leader, and this log may still be elected.
     #[error("the partition has no leader")]
     NoLeader,
     /// No record needs to be given up.
-    #[error("broker {0} leads, and has the records. To free disk space, lower the retention or delete records")]
+    #[error("broker {0} is the leader and has the records. To free disk space, lower the retention or delete records")]
     LeaderHasThem(i32),
     /// The disk is too full.
     #[error(
-        "it needs {needed} bytes of disk space, and {usable} are free. Free or add space, or reassign the partition"
+        "the repair needs {needed} bytes of disk space, but only {usable} are free. Free or add space, or reassign the \
+         partition"
     )]
     NoSpace {
         /// With the reserve.

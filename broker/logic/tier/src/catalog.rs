@@ -134,7 +134,7 @@ impl Manifest {
         if catalog.is_whole() {
             Ok(catalog)
         } else {
-            Err(id.object(Kind::Manifest).damaged("its segments leave a gap"))
+            Err(id.object(Kind::Manifest).damaged("there is a gap between its segments"))
         }
     }
 }

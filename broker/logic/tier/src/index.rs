@@ -47,8 +47,8 @@ impl FoundSegment {
     /// Reads the bytes of an index, and the first ones of chunk 0. Without timestamps, retention counts from `now`.
     pub fn decode(id: ObjectId, index: &[u8], head: &[u8], now: Timestamp) -> Result<Self, Damaged> {
         let chunks = SegmentIndex::decode(id, index)?.chunks;
-        let first =
-            BatchHeader::parse(head).map_err(|_| id.object(Kind::Chunk(0)).damaged("it begins with no batch"))?;
+        let first = BatchHeader::parse(head)
+            .map_err(|_| id.object(Kind::Chunk(0)).damaged("it does not begin with a batch"))?;
         let max_timestamp = chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1);
         let extent = Extent {
             end: chunks.last().map_or(first.base_offset, |last| last.end),

@@ -17,7 +17,7 @@ const FORMAT: i16 = 0;
 
 /// An object is not what was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the object {object} is damaged: {reason}")]
+#[error("the object {object} is corrupt: {reason}")]
 pub struct Damaged {
     /// The object.
     pub object: Object,

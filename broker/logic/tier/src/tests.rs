@@ -127,7 +127,7 @@ fn a_manifest_with_a_gap_is_damaged() {
     let mut store = Store::with_segments(3);
     store.catalog.segments.remove(1);
     store.commit(0, false);
-    assert_eq!(store.load().unwrap_err().reason, "its segments leave a gap");
+    assert_eq!(store.load().unwrap_err().reason, "there is a gap between its segments");
 }
 
 #[test]

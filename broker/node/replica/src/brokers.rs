@@ -156,7 +156,7 @@ impl Brokers {
         let mut answer = stream.receive(ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         frame::parse_response_header(&mut answer, 0).map_err(invalid)?;
         if answer.try_get_i16() == Ok(ResponseError::RebootstrapRequired.code()) {
-            return Err(io::Error::other("another broker answers at its address"));
+            return Err(io::Error::other("a different broker responds at its address"));
         }
         Ok(())
     }

@@ -61,7 +61,7 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TierError {
     /// It is not in the cache, and the caller does not wait.
-    #[error("the download has not ended")]
+    #[error("the download has not finished")]
     NotYet,
     /// The store failed.
     #[error(transparent)]
@@ -263,7 +263,7 @@ impl Remote {
             Request::List => (None, LIST_TIMEOUT),
             Request::Probe => (None, REQUEST_TIMEOUT),
         };
-        let late = |_| Err(Failure::NoAnswer.because(format_args!("no answer within {} s", timeout.as_secs())));
+        let late = |_| Err(Failure::NoAnswer.because(format_args!("no response within {} s", timeout.as_secs())));
         let outcome = tokio::time::timeout(timeout, request).await.unwrap_or_else(late);
         if let Some(counts) = counts {
             counts.requests.add(1);

@@ -126,7 +126,7 @@ async fn show_to_retention(duties: Arc<Duties>, partition: Arc<Partition>) {
             Box::pin(copy.show(&duties.node, &partition.tier_in(&duties.image()), wanted_end)).await
         };
         if let Err(error) = shown {
-            pauses.after_failure(&partition, "remove its local copies", &error).await;
+            pauses.after_failure(&partition, "delete its uploaded local segments", &error).await;
             continue;
         }
         pauses.on_success();
@@ -149,7 +149,7 @@ async fn restart(duties: Arc<Duties>, partition: Arc<Partition>) {
             partition.restart_to_lead(node.now(), || node.replicas.write_bounds(&partition)).await
         };
         let Err(error) = Box::pin(restart).await else { return };
-        pauses.after_failure(&partition, "restart from remote storage", &error).await;
+        pauses.after_failure(&partition, "restart its log from remote storage", &error).await;
     }
 }
 
@@ -163,7 +163,9 @@ async fn watch_store(duties: &Duties) {
             if let Err(error) =
                 if image.tiers.has_manifests() { remote.check_marker(&image).await } else { remote.probe().await }
             {
-                remote.warn(format_args!("the remote store does not work: {error}"));
+                remote.warn(format_args!(
+                    "Remote storage is not working (run \"milena doctor\" to find the cause): {error}"
+                ));
             }
         }
         remote.forget_idle();

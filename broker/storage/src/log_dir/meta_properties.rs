@@ -45,7 +45,7 @@ impl MetaProperties {
 
         let mut number = |key: &str| match values.remove(key) {
             None => Ok(None),
-            Some(value) => value.parse().map(Some).map_err(|_| format!("{key} is {value:?}, which is no number")),
+            Some(value) => value.parse().map(Some).map_err(|_| format!("{key} is {value:?}, which is not a number")),
         };
         let version = number("version")?.ok_or("version is missing")?;
         let (node_id, broker_id) = (number("node.id")?, number("broker.id")?);
@@ -55,9 +55,10 @@ impl MetaProperties {
 
         let directory_id = match values.remove("directory.id") {
             None => None,
-            Some(text) => {
-                Some(kafka_uuid::decode(&text).ok_or_else(|| format!("directory.id is {text:?}, which is no id"))?)
-            }
+            Some(text) => Some(
+                kafka_uuid::decode(&text)
+                    .ok_or_else(|| format!("directory.id is {text:?}, which is not a valid id"))?,
+            ),
         };
         let cluster_id = values.remove("cluster.id");
         Ok(MetaProperties {

@@ -138,8 +138,10 @@ impl Loader<'_> {
                 Ok(Some(ScannedBatch { position, header, batch, .. })) => {
                     let relative = i32::try_from(header.last_offset().saturating_sub(segment.base_offset()));
                     if header.base_offset < next_offset || relative.is_err() {
-                        let reason =
-                            format!("the batch has base offset {} where {next_offset} is next", header.base_offset);
+                        let reason = format!(
+                            "the batch has base offset {}, but offset {next_offset} was expected",
+                            header.base_offset
+                        );
                         break Some((position, reason));
                     }
                     next_offset = header.next_offset();

@@ -6,10 +6,10 @@ use crate::error::{DiskError, ReadError};
 #[derive(Debug, thiserror::Error)]
 pub enum ScrubError {
     /// Its pace said so.
-    #[error("the work was stopped")]
+    #[error("the operation was stopped")]
     Stopped,
     /// A truncation, retention or compaction has changed the log.
-    #[error("the log has changed meanwhile")]
+    #[error("the log changed during the operation")]
     Changed,
     /// The batches of another replica do not fit into this log, or an answer would be too large.
     #[error("{0}")]

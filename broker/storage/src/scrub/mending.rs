@@ -216,8 +216,9 @@ impl Mending {
     /// `Unfit` if the piece has other batches than were wanted; those of the disk.
     pub fn fill(&mut self, piece: &Piece) -> Result<(), ScrubError> {
         let Some(Step::Lost(offsets) | Step::Gap(offsets)) = self.steps.front_mut() else { return Ok(()) };
-        let unfit =
-            |reason: &dyn std::fmt::Display| ScrubError::Unfit(format!("the copied batches do not fit: {reason}"));
+        let unfit = |reason: &dyn std::fmt::Display| {
+            ScrubError::Unfit(format!("the copied batches do not fit into the log: {reason}"))
+        };
         if self.view.may_have_holes {
             return Err(unfit(&"the log is compacted"));
         }
@@ -233,7 +234,7 @@ impl Mending {
             |header: &BatchHeader| header.base_offset >= self.next_offset && header.next_offset() <= piece.end_offset;
         if whole_bytes < piece.batches.len() || piece.end_offset > offsets.end || !headers.iter().all(is_within) {
             return Err(unfit(&format_args!(
-                "they are not those of the offsets {} to {}",
+                "they do not match the requested offsets {} to {}",
                 offsets.start,
                 offsets.end - 1
             )));

@@ -144,7 +144,7 @@ impl<'a> Walk<'a> {
         while let Some(scanned) = scan.next().map_err(|error: ScanError| error.at(&segment.path(LOG)))? {
             let (position, header) = (scanned.position, &scanned.header);
             if header.base_offset < next_offset || header.last_offset() >= end_offset {
-                return Err(damage(LOG, position, "the batch has offsets that do not belong here"));
+                return Err(damage(LOG, position, "the batch has unexpected offsets"));
             }
             if !pace(scanned.bytes.len()) {
                 return Err(ScrubError::Stopped);
@@ -174,11 +174,12 @@ impl<'a> Walk<'a> {
         }
 
         if !is_active && next_offset.max(self.view.log_start_offset) < end_offset && !self.view.may_end_early(index) {
-            let reason = format!("it ends before offset {next_offset}, and the next segment begins at {end_offset}");
+            let reason =
+                format!("the segment ends before offset {next_offset}, but the next segment begins at {end_offset}");
             return Err(damage(LOG, size, &reason));
         }
         match indexes.and_then(|indexes| indexes.finish(next_offset)) {
-            Some(suffix) => Err(damage(suffix, 0, "it does not fit the batches of its segment")),
+            Some(suffix) => Err(damage(suffix, 0, "the index does not match the batches of its segment")),
             None => Ok(()),
         }
     }

@@ -87,14 +87,14 @@ impl Segment {
             let expected =
                 last.filter(|_| end.is_none()).map(|entry| self.base_offset + i64::from(entry.relative_offset));
             if expected.is_some_and(|expected| expected != header.last_offset()) {
-                return Err(corrupt(position, "the index names another batch").into());
+                return Err(corrupt(position, "the batch does not match its index entry").into());
             }
             if header.base_offset < end.unwrap_or(self.base_offset) {
-                return Err(corrupt(position, "the batch has an offset that was there before").into());
+                return Err(corrupt(position, "the batch repeats an earlier offset").into());
             }
             end = Some(header.next_offset());
         }
-        end.ok_or_else(|| corrupt(start, "no batch stands where the index ends").into())
+        end.ok_or_else(|| corrupt(start, "there is no batch at the position of the last index entry").into())
     }
 
     /// The end of the segment after it was cut at `offset`: after its last batch.

@@ -134,7 +134,7 @@ pub enum ValidationError {
     Records(RecordError),
     /// 32 INVALID_TIMESTAMP if any record's timestamp is refused, else 87 INVALID_RECORD; with `record_errors` (v8+)
     /// and [`ValidationError::error_message`].
-    #[error("{} records of {topic_partition} are refused", rejections.count)]
+    #[error("{} records of {topic_partition} were rejected", rejections.count)]
     Rejected {
         /// Where they were to go.
         topic_partition: TopicPartition,

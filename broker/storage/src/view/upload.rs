@@ -44,7 +44,7 @@ impl ClosedSegment {
         let mut scan = ChunkScan::new(&*file, self.position..self.size, bytes_max, buffer);
         while let Some(batch) = scan.next().map_err(|error| error.at(&path))? {
             if batch.header.base_offset < self.next_offset || batch.header.last_offset() >= self.end_offset {
-                let reason = "the batch has offsets that do not belong here".to_owned();
+                let reason = "the batch has unexpected offsets".to_owned();
                 return Err(CorruptFile { path, position: batch.position, reason }.into());
             }
             self.has_passed_gap |= batch.header.base_offset > self.expected_offset;

@@ -58,7 +58,7 @@ impl GroupTimers {
         for member in &late {
             tracing::info!(
                 target: LOG,
-                "[GroupId {group}] Member {member} is fenced: its session or its rebalance timeout has ended"
+                "[GroupId {group}] Member {member} is fenced: its session timeout or rebalance timeout has expired"
             );
         }
         Some(Outcome { if_refused, ..fence(&late) })

@@ -62,7 +62,10 @@ impl PartitionCore {
         invariant!(change.leader_epoch == leader_epoch, "{change:?} is pending in leader epoch {leader_epoch}");
         invariant!(change.contains(self.local) || !committed.contains(&self.local), "{change:?} removes the leader");
         for id in change.new_isr.iter().map(|member| member.broker_id) {
-            invariant!(committed.contains(&id) || leader.has_follower(id), "{change:?} adds {id}, which is no replica");
+            invariant!(
+                committed.contains(&id) || leader.has_follower(id),
+                "{change:?} adds {id}, which is not a replica"
+            );
         }
         Ok(())
     }

@@ -42,7 +42,7 @@ pub enum ConvertError {
     #[error(transparent)]
     Batch(#[from] DownConvertError),
     /// The thread ended before the conversion: the process is about to end.
-    #[error("the converting thread ended")]
+    #[error("the down-conversion thread has stopped")]
     Ended,
 }
 

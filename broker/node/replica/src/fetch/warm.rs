@@ -87,7 +87,7 @@ pub(super) async fn ready(
     };
     match crate::env::spawn_blocking(read).await {
         Ok(result) => result.map(Chunk::File),
-        Err(_) => Err(DiskError::new("read", &path)(io::Error::other("the reading thread ended")).into()),
+        Err(_) => Err(DiskError::new("read", &path)(io::Error::other("the reader thread has stopped")).into()),
     }
 }
 
@@ -150,7 +150,7 @@ impl Reading<'_> {
             let (size, is_message) = match size_at_start(self.bytes(position, HEADER_BYTES_UP_TO_MAGIC, end)?) {
                 Ok(size) => (size, false),
                 Err(BatchError::OldMagic { size_in_bytes, .. }) => (size_in_bytes, true),
-                Err(_) => return Err(self.corrupt(position, "what stands here is no batch")),
+                Err(_) => return Err(self.corrupt(position, "the data at this position is not a valid batch")),
             };
             // A range may end within its first batch. A damaged length only looks like that.
             let is_cut = position + size as u64 > end;
@@ -163,7 +163,7 @@ impl Reading<'_> {
             let is_sound = crc_is_valid && is_in_place;
             if !is_sound {
                 let reason = if crc_is_valid {
-                    "the batch has offsets that do not belong here"
+                    "the batch has unexpected offsets"
                 } else {
                     "the batch does not match its checksum"
                 };
@@ -219,7 +219,7 @@ impl Reading<'_> {
 
     fn check_end(&self, position: u64) -> Result<(), ColdReadError> {
         match self.check.ends_in_place() {
-            Ok(false) => Err(self.corrupt(position, "the batch before this one has offsets that do not belong there")),
+            Ok(false) => Err(self.corrupt(position, "the previous batch has unexpected offsets")),
             Err(ReadError::Disk(error)) => Err(error.into()),
             // The next batch is reported by the fetch that reads it.
             _ => Ok(()),
@@ -242,7 +242,7 @@ impl Reading<'_> {
             source.read_exact_at(&mut self.buffer[..len], position)
         });
         read.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => self.corrupt(position, "the batch reaches beyond the end of the file"),
+            io::ErrorKind::UnexpectedEof => self.corrupt(position, "the batch extends beyond the end of the file"),
             _ => DiskError::new("read", &self.check.path())(error).into(),
         })
     }

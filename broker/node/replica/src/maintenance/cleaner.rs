@@ -360,13 +360,13 @@ impl Shared {
             CleaningError::Stopped | CleaningError::Read(ReadError::OffsetOutOfRange(_)) => {}
             CleaningError::Read(ReadError::Disk(error)) => {
                 if error.is_full() && self.logs.without_room.lock().insert(key(partition)) {
-                    tracing::warn!(target: TARGET, "{name} is not compacted until there is room: {error}");
+                    tracing::warn!(target: TARGET, "{name} cannot be compacted until disk space is freed: {error}");
                 }
                 let _ = partition.on_read_failure(error);
             }
             CleaningError::Read(ReadError::Corrupt(damage)) => _ = partition.on_damage(&damage),
             CleaningError::Read(ReadError::Undecodable(reason)) => {
-                tracing::warn!(target: TARGET, "{name} is marked as uncleanable until the next start: {reason}");
+                tracing::warn!(target: TARGET, "{name} is marked as uncleanable until the broker restarts: {reason}");
                 let attempt = (partition.log_dir(), log.config().record_bytes_max());
                 self.logs.uncleanable.lock().insert(key(partition), attempt);
             }

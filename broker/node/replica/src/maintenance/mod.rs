@@ -135,7 +135,11 @@ impl Steps {
 
         self.running = Some(tokio::spawn(async move {
             if crate::env::spawn_blocking(move || execute(due)).await.is_err() {
-                tracing::error!(target: "kafka.server.KafkaScheduler", "a maintenance step ended early");
+                tracing::error!(
+                    target: "kafka.server.KafkaScheduler",
+                    "A log maintenance task (such as retention or a checkpoint) did not finish. Restart the node if \
+                     this repeats"
+                );
             }
         }));
     }
@@ -163,7 +167,10 @@ impl Due {
                 && let Err(error) = partition.cut_to_lead(now, || node.replicas.write_bounds(partition))
             {
                 let name = &partition.topic_partition;
-                tracing::warn!(target: "kafka.log.LogManager", "cannot truncate {name} to its stop offset, and will try again: {error}");
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "Cannot truncate {name} to the offset at which its mirror stopped. The broker will retry: {error}"
+                );
             }
             if self.retention {
                 read_ages(partition, now);
@@ -176,7 +183,10 @@ impl Due {
         let directories = node.replicas.directories();
         for deletion in node.replicas.due_deletions(log_dir, node.clock.monotonic()) {
             if let Err(error) = deletion.execute(disk) {
-                tracing::error!(target: "kafka.log.LogManager", "cannot remove deleted files: {error}");
+                tracing::error!(
+                    target: "kafka.log.LogManager",
+                    "Cannot remove deleted log files from the disk: {error}"
+                );
                 if error.is_device_failure() {
                     directories.fail(log_dir, &error);
                 }
@@ -215,7 +225,8 @@ fn read_ages(partition: &Partition, now: Timestamp) {
     if kept.is_ok_and(|kept| kept > Some(now.saturating_add(CLOCK_ERROR_MS_MAX))) {
         tracing::warn!(
             target: "kafka.log.UnifiedLog",
-            "[UnifiedLog partition={}] The oldest segment that retention keeps has a timestamp in the future, so neither it nor a later one expires",
+            "[UnifiedLog partition={}] The oldest remaining segment has a timestamp in the future, so retention.ms \
+             deletes neither this segment nor later ones. Check the clocks of the producers",
             partition.topic_partition
         );
     }
@@ -225,7 +236,9 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) 
     if node.remote.is_none() && partition.config().remote_storage_enable {
         tracing::warn!(
             target: "kafka.log.UnifiedLog",
-            "[UnifiedLog partition={}] The topic is tiered, and this broker has no remote store: as its leader it keeps every record",
+            "[UnifiedLog partition={}] The topic uses tiered storage, but this broker has no remote storage \
+             configured. While it is the leader, it deletes no records. Configure remote storage and restart the \
+             broker",
             partition.topic_partition
         );
     }
@@ -247,7 +260,10 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) 
         // The topic was deleted meanwhile, or an earlier line has reported why the log is offline.
         Ok(None) | Err(StorageError::Offline | StorageError::Broken(_)) => {}
         Err(error) => {
-            tracing::error!(target: "kafka.log.LogManager", "retention of {}: {error}", partition.topic_partition);
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Cannot apply retention to {}: {error}", partition.topic_partition
+            );
         }
     }
 }

@@ -67,7 +67,10 @@ impl Copiers {
             Err(_) if *self.stop.borrow() || (wanted.partition.is_offline() && !wanted.partition.is_retired()) => {}
             Err(error) => {
                 if !matches!(error, MoveError::Stopped | MoveError::Offline) {
-                    tracing::error!(target: TARGET, "{name} does not move to {to}, it stays where it is: {error}");
+                    tracing::error!(
+                        target: TARGET,
+                        "Failed to move {name} to {to}, so it stays in its current log dir: {error}"
+                    );
                 }
                 self.blame(&wanted, error);
                 replicas.give_up(&wanted);

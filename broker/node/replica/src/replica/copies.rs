@@ -27,8 +27,11 @@ impl Replicas {
             if count == 1 || assigned == Some(log_dir) {
                 found.logs.insert(key, log_dir);
             } else {
-                let stray =
-                    self.keep_copy(log_dir, copy, "lies in several log dirs, and the metadata does not name this one");
+                let stray = self.keep_copy(
+                    log_dir,
+                    copy,
+                    "exists in several log dirs, and the metadata does not assign it to this one",
+                );
                 found.strays.extend(stray.map(|stray| (key, stray)));
             }
         }
@@ -53,12 +56,19 @@ impl Replicas {
             Some(_) if is_unfinished => {
                 self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![copy.path], Reason::SpareCopy));
             }
-            Some(_) => _ = self.keep_copy(log_dir, copy, "has a log, and the copy of an earlier move"),
+            Some(_) => {
+                _ = self.keep_copy(
+                    log_dir,
+                    copy,
+                    "has both a log and a leftover copy from an earlier move between log dirs",
+                )
+            }
             None if is_whole => {
                 if self.directories.promote(log_dir, &copy) {
                     tracing::warn!(
                         target: "kafka.log.LogManager",
-                        "{} is the only copy of its partition, and becomes its log", copy.path.display()
+                        "{} is the only copy of its partition, so the broker uses it as the partition's log",
+                        copy.path.display()
                     );
                     found.logs.insert(key, log_dir);
                 }
@@ -66,7 +76,8 @@ impl Replicas {
             // The log may be in a log dir that is offline.
             None if self.directories.any_offline() => {}
             None => {
-                let stray = self.keep_copy(log_dir, copy, "has no log, and the unfinished copy of a move");
+                let stray =
+                    self.keep_copy(log_dir, copy, "has no log, only an unfinished copy from a move between log dirs");
                 // Other replicas have more than this copy, and their election must not wait for it.
                 let is_alone = registration(image, key).is_some_and(|it| it.replicas.len() == 1);
                 found.strays.extend(stray.filter(|_| is_alone).map(|stray| (key, stray)));
@@ -91,7 +102,8 @@ impl Replicas {
         for &log_dir in &returned {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "{} has logs that the metadata assigns to another disk. They may be outdated, so a longer log of another broker leads",
+                "{} contains logs that the metadata assigns to another disk. They may be outdated, so a replica with a \
+                 longer log is preferred as leader. Start all brokers that have replicas of these partitions",
                 self.directories.path(log_dir).display()
             );
         }
@@ -104,7 +116,9 @@ impl Replicas {
     fn keep_copy(&self, log_dir: usize, copy: PartitionDir, finding: &str) -> Option<PartitionDir> {
         let path = self.directories.rename_to_stray(log_dir, &copy.path, &copy.topic_partition)?;
         tracing::warn!(
-            target: "kafka.log.LogManager", "{} {finding}. That directory lies aside as {}", copy.topic_partition, path.display()
+            target: "kafka.log.LogManager",
+            "{} {finding}. The copy is quarantined as {}",
+            copy.topic_partition, path.display()
         );
         Some(PartitionDir { path, ..copy })
     }

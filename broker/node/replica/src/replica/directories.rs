@@ -88,7 +88,10 @@ impl Directory {
     pub fn fail(&self, reason: &dyn std::fmt::Display) {
         if self.health.fail() {
             let path = self.path.display();
-            tracing::error!(target: "kafka.log.LogManager", "log dir {path} is offline from now on: {reason}");
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Log dir {path} has failed and is now offline (see docs/recovery.md): {reason}"
+            );
         }
     }
 }
@@ -377,7 +380,7 @@ impl Directories {
                 changed.err().filter(|error| !text.is_empty() || error.kind() != std::io::ErrorKind::NotFound);
             failure
                 .inspect(
-                    |error| tracing::warn!(target: "kafka.log.LogManager", "cannot change {}: {error}", note.display()),
+                    |error| tracing::warn!(target: "kafka.log.LogManager", "Cannot update {}: {error}", note.display()),
                 )
                 .is_none()
         };
@@ -437,7 +440,7 @@ impl Directories {
         let begun = self.with(log_dir, begin)?;
         let log = begun.inspect_err(|error| {
             let path = self.path(log_dir).display();
-            tracing::error!(target: "kafka.log.LogManager", "{name} cannot move to {path}: {error}");
+            tracing::error!(target: "kafka.log.LogManager", "Cannot move {name} to {path}: {error}");
             self.on_open_failure(log_dir, error);
         });
         log.ok()
@@ -480,7 +483,8 @@ impl Directories {
                 let aside = self.free_name((log_dir, dir), &name, image)?;
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "{name} in {}: {error}; that directory is now {}", self.path(log_dir).display(), aside.display()
+                    "{name} in {}: {error}. That directory was renamed to {}",
+                    self.path(log_dir).display(), aside.display()
                 );
                 dir.create_one(load)?
             }
@@ -491,7 +495,7 @@ impl Directories {
         if report.scanned_bytes > 0 {
             tracing::info!(
                 target: "kafka.log.UnifiedLog",
-                "[UnifiedLog partition={name}, dir={}] Recovered {} segments ({} bytes read, {} bytes cut)",
+                "[UnifiedLog partition={name}, dir={}] Recovered {} segments ({} bytes read, {} bytes truncated)",
                 self.path(log_dir).display(), report.recovered_segments, report.scanned_bytes, report.truncated_bytes
             );
         }
@@ -499,15 +503,24 @@ impl Directories {
             self.all[log_dir].note_aside();
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
-                "{name} ends at offset {}, where it is damaged or has a gap. The {} bytes after that lie aside: \
-                 see \"milena storage aside\"",
+                "{name} was truncated to offset {}, where its log is corrupt or has a gap. The {} bytes after that \
+                 offset are quarantined: run \"milena storage aside\" to list them",
                 log.log_end_offset(), report.bytes_set_aside
             );
         }
         if report.bytes_without_room > 0 {
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
-                "The torn tail of {name} had {} bytes of sound batches, and the disk has no room to keep them", report.bytes_without_room
+                "Recovery of {name} discarded {} bytes of valid batches that followed a corrupt or incomplete batch: \
+                 there is not enough disk space to quarantine them", report.bytes_without_room
+            );
+        }
+        if report.was_corrupt && report.truncated_bytes > 0 && report.bytes_set_aside + report.bytes_without_room == 0 {
+            tracing::warn!(
+                target: "kafka.log.UnifiedLog",
+                "Recovery of {name} discarded {} corrupt bytes at the end of its log, which now ends at offset {}. A \
+                 power failure or a faulty disk can cause this",
+                report.truncated_bytes, log.log_end_offset()
             );
         }
         Ok(log)

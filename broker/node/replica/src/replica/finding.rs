@@ -39,7 +39,7 @@ pub(super) struct Found {
 fn report_strange(directory: &PartitionDir) {
     tracing::warn!(
         target: "kafka.log.LogManager",
-        "{} belongs to no topic of this cluster and is not read", directory.path.display()
+        "{} does not belong to any topic of this cluster and is ignored", directory.path.display()
     );
 }
 
@@ -121,7 +121,8 @@ impl Replicas {
                 Some(key) if belongs_here && !found.logs.contains_key(&key) => {
                     tracing::warn!(
                         target: "kafka.log.LogManager",
-                        "{} has no readable partition.metadata; by its name it is taken for the partition of topic id {}",
+                        "{} has no readable partition.metadata file. Based on the directory name, the broker assumes \
+                         topic id {}",
                         directory.path.display(), milena_protocol::kafka_uuid::encode(key.0)
                     );
                     found.logs.insert(key, log_dir);
@@ -174,7 +175,8 @@ impl Replicas {
                         if let Some(stray) = stray {
                             tracing::warn!(
                                 target: "kafka.log.LogManager",
-                                "{} is another log of {}-{index}, and is not read",
+                                "{} is a second log of {}-{index} and is ignored. Check which of the two logs has your \
+                                 records",
                                 stray.path.display(), topic.name
                             );
                         }
@@ -193,7 +195,8 @@ impl Replicas {
         for log_dir in renamed {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "Partitions in {} were renamed to -stray, for example by a Kafka that was started there. To bring them back, stop whatever uses the log dir and run: {}",
+                "Partitions in {} were renamed to -stray, for example by an Apache Kafka broker that was started on \
+                 this log dir. To restore them, stop every process that uses the log dir and run: {}",
                 log_dir.display(), command_that_brings_back(log_dir)
             );
         }
@@ -229,20 +232,27 @@ impl Replicas {
             (Verdict::New | Verdict::Copied(_), ..) => {}
             (Verdict::Lost, ..) => tracing::error!(
                 target: "kafka.log.LogManager",
-                "The log of {name} is missing: the metadata knows the partition, and no log dir holds it. An empty log takes its place, and its records are lost unless they are brought back from elsewhere"
+                "The log of {name} is missing: the partition exists in the metadata, but not in any log dir. The \
+                 broker creates an empty log. The records are lost unless you restore them from a backup"
             ),
             (Verdict::Waits(_), ..) if traces.others == Others::Undecided => tracing::warn!(
-                target: "kafka.log.LogManager", "{name} has no log here: it is copied when another replica leads"
+                target: "kafka.log.LogManager",
+                "{name} has no log on this broker. It will be replicated when another replica becomes the leader"
             ),
             (_, Some(stray), _) => tracing::error!(
-                target: "kafka.log.LogManager", "{name} stays offline: its log lies in {}", stray.path.display()
+                target: "kafka.log.LogManager",
+                "{name} stays offline: its log is quarantined as {}",
+                stray.path.display()
             ),
             (_, _, Some(old)) => tracing::error!(
                 target: "kafka.log.LogManager",
-                "{name} stays offline: it has moved to a log dir where it is not found. What it held before is in {}", old.path.display()
+                "{name} stays offline: it was moved to another log dir, but cannot be found there. Restore that log \
+                 dir and restart the broker. The records from before the move are in {}", old.path.display()
             ),
             _ => tracing::error!(
-                target: "kafka.log.LogManager", "{name} stays offline: its log is in no log dir that is online"
+                target: "kafka.log.LogManager",
+                "{name} stays offline: its log is not in any online log dir. Restore the missing log dir and restart \
+                 the broker"
             ),
         }
 

@@ -139,12 +139,13 @@ pub async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch:
             if hangs {
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "log dir {path} hangs: a write or sync has not ended for {} ms. Other in-sync replicas take over until it does",
+                    "Log dir {path} is not responding: a write or sync has been blocked for {} ms. Other in-sync \
+                     replicas take over until it completes. Check the disk",
                     patience.as_millis()
                 );
                 progress.has_begun_to_hang.notify_waiters();
             } else if !is_offline {
-                tracing::info!(target: "kafka.log.LogManager", "log dir {path} answers again");
+                tracing::info!(target: "kafka.log.LogManager", "Log dir {path} is responding again");
             }
             host.hanging_changed.notify_one();
             host.unreported.add_all();

@@ -41,7 +41,7 @@ impl Replicas {
         if is_elected {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "{}-{index} begins with an empty log: no running replica has its records", topic.name
+                "{}-{index} starts with an empty log: no running replica has its records", topic.name
             );
         }
         is_elected || Others::of(partition, id) == Others::InSync

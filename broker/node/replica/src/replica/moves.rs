@@ -27,7 +27,7 @@ type Key = (Uuid, i32);
 #[derive(Debug, thiserror::Error)]
 pub enum AlterLogDirError {
     /// `log.dirs` does not name it.
-    #[error("the log dir is not one of this broker's")]
+    #[error("the log dir is not in this broker's log.dirs")]
     LogDirNotFound,
     /// With the id of the move its directory's name would be too long.
     #[error("the topic's name is too long")]
@@ -176,7 +176,7 @@ impl Replicas {
         let future = self.directories.begin_move(target, &partition, unique, &self.host.newest_image())?;
         tracing::info!(
             target: "kafka.server.ReplicaManager",
-            "{} moves from {} to {}", partition.topic_partition,
+            "Moving {} from {} to {}", partition.topic_partition,
             self.directories.path(partition.log_dir()).display(), self.directories.path(target).display()
         );
         let (key, replica) = (key(&partition), future.replica());
@@ -191,7 +191,10 @@ impl Replicas {
         let mut state = ended.state.lock();
         if !matches!(*state, State::Done | State::GivenUp(_)) {
             let deletion = ended.replica.discard().unwrap_or_else(|error| {
-                tracing::error!(target: "kafka.log.LogManager", "the copy of a move that was given up stays: {error}");
+                tracing::error!(
+                    target: "kafka.log.LogManager",
+                    "Cannot delete the -future directory of a cancelled move between log dirs: {error}"
+                );
                 ScheduledDeletion::at_once(Vec::new(), Reason::SpareCopy)
             });
             if matches!(*state, State::Waiting(_)) {

@@ -159,7 +159,10 @@ impl Replicas {
             tried.push(log_dir);
         }
         if tried.is_empty() {
-            tracing::error!(target: "kafka.log.LogManager", "no log dir is online for {name}");
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Cannot create a replica of {name}: no log dir is available"
+            );
         }
         if is_full {
             self.waiting_for_room.lock().insert((topic.id, index), None);
@@ -201,7 +204,7 @@ impl Replicas {
                 if !self.waiting_for_room.lock().contains_key(&(topic.id, index)) {
                     tracing::error!(
                         target: "kafka.log.LogManager",
-                        "{name}-{index} is offline until there is room on its disk: {error}"
+                        "{name}-{index} is offline until disk space is freed: {error}"
                     );
                 }
                 true
@@ -250,7 +253,8 @@ impl Replicas {
                 if end < stored {
                     tracing::error!(
                         target: "kafka.log.LogManager",
-                        "The log of {topic_partition} ends at offset {end}, but had records up to {stored} on stable storage"
+                        "The log of {topic_partition} ends at offset {end}, but it had been flushed to disk up to \
+                         offset {stored}. The missing records are lost unless another replica or a backup has them"
                     );
                     if !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
                         self.host.set_stale(place, Some(Stale::LostLog));
@@ -297,14 +301,15 @@ impl Replicas {
         {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "A segment of {} is missing after the one at offset {before}. No replica can repair that, so its records are lost",
+                "A segment of {} is missing after the segment at offset {before}. It cannot be repaired from another \
+                 replica, so its records are lost",
                 log.topic_partition()
             );
             log.give_up_vanished()?;
         }
 
-        let missing = |base| (base, format!("the segment after the one at offset {base} is missing"));
-        let shortened = |base| (base, format!("the segment at offset {base} is shorter than its index"));
+        let missing = |base| (base, format!("the segment that follows the segment at offset {base} is missing"));
+        let shortened = |base| (base, format!("the segment at offset {base} is shorter than its index indicates"));
         let mut found: Vec<_> = reader.before_vanished().into_iter().map(missing).collect();
         found.extend(reader.shortened_segments().into_iter().filter(|_| can_be_repaired).map(shortened));
         if known.has_work() || !found.is_empty() {

@@ -396,7 +396,8 @@ impl Partition {
         if self.directory().health.note_full() {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "no room for {}: producers are refused until there is some, everything else goes on: {error}",
+                "No disk space left for {}. Produce requests are rejected until space is freed; other requests are \
+                 still served: {error}",
                 self.topic_partition
             );
         }
@@ -405,7 +406,10 @@ impl Partition {
     fn note_room(&self) {
         if self.directory().health.note_room() {
             let name = &self.topic_partition;
-            tracing::info!(target: "kafka.log.LogManager", "there is room for {name} again: producers are served");
+            tracing::info!(
+                target: "kafka.log.LogManager",
+                "Disk space is available for {name} again: produce requests are accepted"
+            );
         }
     }
 
@@ -494,7 +498,7 @@ impl Partition {
             return drop(self.on_broken_invariant(broken));
         }
         if log.is_offline() && !self.is_retired() {
-            return self.fail_log_dir(&format_args!("a write of {} failed", self.topic_partition));
+            return self.fail_log_dir(&format_args!("a write to {} failed", self.topic_partition));
         }
         self.is_marked_synced.store(log.is_marked_synced(), Ordering::Relaxed);
         if self.repair_state.has_lost_head.load(Ordering::Relaxed) && !self.is_retired() {
@@ -544,7 +548,7 @@ impl Partition {
             let _write = self.progress().begin_write();
             if let Err(error) = crate::env::blocking(|| self.follow_log_start(log, log_start_offset)) {
                 let name = &self.topic_partition;
-                tracing::error!(target: "kafka.log.LogManager", "cannot delete the first records of {name}: {error}");
+                tracing::error!(target: "kafka.log.LogManager", "Cannot delete the oldest records of {name}: {error}");
             }
             // Without progress, the core would ask again at once.
             if log.log_start_offset() >= log_start_offset || log.is_offline() {

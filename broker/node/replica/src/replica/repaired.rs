@@ -39,7 +39,7 @@ impl Replicas {
     /// Reads a log that a start has refused. Also returns its recovery point.
     pub(crate) fn read_refused(&self, (topic_id, index): Place, log_dir: usize) -> Result<(LogReader, Offset), String> {
         let image = self.image();
-        let topic = image.topics.by_id(topic_id).ok_or("its topic is deleted")?;
+        let topic = image.topics.by_id(topic_id).ok_or("its topic was deleted")?;
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
         let is_compacted = self.is_compacted(&image, topic_id);
         let stop_offset = mirror_phase(&image, topic_id, index).stop_offset();

@@ -351,7 +351,9 @@ impl Fetcher {
                 if !is_useful && failures == USELESS_ANSWERS_MAX {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
-                        "{name} makes no progress: the log of broker {} does not continue this one, which ends at offset {} in leader epoch {}",
+                        "Replication of {name} is not making progress: the log on broker {} does not continue the \
+                         local log, which ends at offset {} in leader epoch {}. Reassign this replica to another \
+                         broker",
                         self.leader, read_for.fetch_offset, read_for.last_fetched_epoch
                     );
                 }
@@ -363,7 +365,8 @@ impl Fetcher {
                 if failures == 0 {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
-                        "cannot take over what broker {} has of {name}, and will ask again: {error}", self.leader
+                        "Cannot apply the fetch response from broker {} to {name}. The follower will retry: {error}",
+                        self.leader
                     );
                 }
                 false

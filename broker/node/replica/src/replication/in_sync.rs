@@ -65,7 +65,10 @@ async fn ask(node: &ReplicaNode, number: u64, changes: &[Change], patience: Dura
         }
         Ok(response) => {
             let error = ResponseError::try_from_code(response.error_code);
-            tracing::warn!(target: "kafka.server.AlterPartitionManager", "the controller refuses changes of in-sync replicas: {error:?}");
+            tracing::warn!(
+                target: "kafka.server.AlterPartitionManager",
+                "The controller rejected a request to change in-sync replicas: {error:?}"
+            );
         }
         Err(error) => {
             tracing::debug!(target: "kafka.server.AlterPartitionManager", "no answer about in-sync replicas: {error}");

@@ -17,7 +17,7 @@ const JOBS_MAX: usize = 1_000;
 
 /// Why no work was begun.
 #[derive(Debug, thiserror::Error)]
-#[error("it is stopping, or has too much of this work")]
+#[error("the broker is shutting down, or has too many verification and repair jobs")]
 pub(super) struct Busy;
 
 #[derive(Debug)]

@@ -56,7 +56,7 @@ impl<'a> LocalCopy<'a> {
 }
 
 fn remote_of(node: &ReplicaNode) -> Result<&Arc<Remote>, TierError> {
-    node.replicas.host().remote.get().ok_or_else(|| local("this broker has no remote store"))
+    node.replicas.host().remote.get().ok_or_else(|| local("this broker has no remote storage configured"))
 }
 
 /// Checks the whole tier of a partition that this broker leads.
@@ -98,7 +98,7 @@ pub(super) async fn scrub(node: &ReplicaNode, partition: &Arc<Partition>) -> Res
             Err(_) if has_expired(segment) => {}
             Err(PartitionError::Tier(error)) if error.is_lost() => {
                 let (base, last) = (segment.base, segment.extent.end - 1);
-                scrubbed.losses.push(format!("The tier lacks offsets between {base} and {last}: {error}"));
+                scrubbed.losses.push(format!("Remote storage is missing offsets between {base} and {last}: {error}"));
             }
             Err(error) => return Err(error),
         }
@@ -140,14 +140,14 @@ impl Objects<'_> {
         };
         if !is_uploaded {
             return Err(
-                TierError::from(first.damaged("it is missing or not whole, and the disk has no copy of it")).into()
+                TierError::from(first.damaged("it is missing or incomplete, and there is no local copy")).into()
             );
         }
 
         let (name, offsets) = (self.copy.name, segment.base..segment.extent.end);
-        let reason = format!("the object {first} was missing or not whole");
+        let reason = format!("the object {first} was missing or incomplete");
         let sentence =
-            format!("The offsets {} to {} of {name} are uploaded again: {reason}", offsets.start, offsets.end - 1);
+            format!("The offsets {} to {} of {name} were uploaded again: {reason}", offsets.start, offsets.end - 1);
         tracing::warn!(target: "kafka.log.remote.RemoteLogManager", "{sentence}");
         let (time_ms, topic, partition) = (self.node.now(), name.topic.to_string(), name.partition);
         self.node.replicas.host().integrity.note_repair(Repair {

@@ -65,7 +65,7 @@ impl Scrubber {
             };
             let reason = match outcome {
                 Ok(kept) => break kept,
-                Err(reason) => format!("{} holds {bytes} bytes: {reason}", path.display()),
+                Err(reason) => format!("{} uses {bytes} bytes: {reason}", path.display()),
             };
 
             let trouble = Trouble { topic: log.name.topic.to_string(), partition: log.name.partition, reason };
@@ -128,9 +128,9 @@ impl Scrubber {
             Check::Compare(broker) => broker,
             Check::HasLost(offsets) => return lost(offsets),
             Check::Wait if old.are_losses_recorded => {
-                return Err("no in-sync replica with all its segments responds".to_owned());
+                return Err("no in-sync replica that has all its segments is responding".to_owned());
             }
-            Check::Wait => return Err("a replica does not respond, or lacks its oldest segments".to_owned()),
+            Check::Wait => return Err("a replica is not responding, or is missing its oldest segments".to_owned()),
         };
 
         let status = Status {
@@ -173,17 +173,17 @@ impl Scrubber {
             Outcome::Different(Difference { ranges, gaps, is_of_keys }) => {
                 let offsets = describe(&ranges[1]);
                 let doubt = if log.has_restarted && gaps[1].is_empty() {
-                    "a power cut may have taken records from this log"
+                    "this log may have lost records in a power failure"
                 } else if is_of_keys && new.first_dirty_offset > Some(marker.last_stable_offset) {
-                    "it may have removed later tombstones already"
+                    "that broker may already have removed later tombstones"
                 } else {
-                    let reason = format!("broker {broker} has other records at the offsets {offsets}");
+                    let reason = format!("broker {broker} has different records at the offsets {offsets}");
                     return Ok(Some(Kept { reason, is_alarm: true }));
                 };
                 uncertain(format!("broker {broker} differs at the offsets {offsets}, but {doubt}"))
             }
             Outcome::Damaged(damage) => match (damage[0].first(), damage[1].first()) {
-                (Some(own), _) => uncertain(format!("it is damaged, and cannot be compared: {}", own.reason)),
+                (Some(own), _) => uncertain(format!("the old log is corrupt and cannot be compared: {}", own.reason)),
                 // That replica may be repaired.
                 (None, other) => Err(format!("broker {broker}: {}", other.map_or("", |other| &other.reason))),
             },

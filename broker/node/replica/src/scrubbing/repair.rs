@@ -327,7 +327,7 @@ impl Scrubber {
             return;
         }
         if self.node.replicas.revive(partition).await {
-            tracing::info!(target: TARGET, "{} is healed, and online again", partition.topic_partition);
+            tracing::info!(target: TARGET, "{} is repaired and online again", partition.topic_partition);
         } else {
             self.host().change_findings(*place, |it| it.is_offline = true);
         }
@@ -337,11 +337,11 @@ impl Scrubber {
         let image = self.host().newest_image();
         let registration =
             image.topics.partition_by_id(topic_id, index).filter(|it| it.replicas.contains(&self.node.id));
-        registration.cloned().ok_or_else(|| Failure::cheap("this broker has that replica no more"))
+        registration.cloned().ok_or_else(|| Failure::cheap("the replica is no longer assigned to this broker"))
     }
 
     fn check_running(&self) -> Result<(), Failure> {
-        if *self.stopping.borrow() { Err(Failure::cheap("the broker stops")) } else { Ok(()) }
+        if *self.stopping.borrow() { Err(Failure::cheap("the broker is shutting down")) } else { Ok(()) }
     }
 
     async fn take_turn<'a>(&self, turns: &'a Rewriting, place: Place, wait_max: Duration) -> Result<Turn<'a>, Failure> {
@@ -349,7 +349,9 @@ impl Scrubber {
         loop {
             match turns.take(place) {
                 Some(turn) => return Ok(turn),
-                None if began.elapsed() > wait_max => return Err(Failure::cheap("the cleaner works on its log")),
+                None if began.elapsed() > wait_max => {
+                    return Err(Failure::cheap("the log cleaner is compacting its log"));
+                }
                 None => self.check_running()?,
             }
             sleep(LOOK_AGAIN).await;
@@ -400,7 +402,7 @@ impl Scrubber {
         reason: &str,
         blames_disk: bool,
     ) -> String {
-        let sentence = format!("{sentence} Before the repair: {reason}");
+        let sentence = format!("{sentence} Reason for the repair: {reason}");
         tracing::warn!(target: TARGET, "{sentence}");
         let directory = self.node.replicas.directories().get(target.log_dir);
         directory.note_aside();

@@ -88,9 +88,11 @@ impl Scrubber {
         let (body, mut stopping) = (body.map_err(|error| error.to_string())?, self.stopping.subscribe());
         tokio::select! {
             biased;
-            _ = stopping.wait_for(|is_stopping| *is_stopping) => Err(format!("broker {} stops", self.node.id)),
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => {
+                Err(format!("broker {} is shutting down", self.node.id))
+            }
             answer = Box::pin(self.brokers.ask(broker, REPLICA_CHECK, 0, &body)) => {
-                api::decode(answer.map_err(|_| "it does not answer")?)
+                api::decode(answer.map_err(|_| "it is not responding")?)
             }
         }
     }

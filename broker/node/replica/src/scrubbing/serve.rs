@@ -117,7 +117,7 @@ impl Scrubber {
         }
         let partition = self.hosted(place)?;
         if partition.progress().hangs() {
-            return Err("its log dir hangs".to_owned());
+            return Err("its log dir is not responding".to_owned());
         }
         Ok(Readable {
             reader: partition.shared_reader(),
@@ -131,7 +131,7 @@ impl Scrubber {
         // A loss is recorded before the log start moves, so it is read afterwards.
         let (log_start_offset, deleted_end) = (reader.log_start_offset(), reader.deleted_end());
         let (integrity, image) = (self.host().integrity.get(place).integrity, self.host().newest_image());
-        let registration = image.topics.partition_by_id(place.0, place.1).ok_or("its topic is deleted")?;
+        let registration = image.topics.partition_by_id(place.0, place.1).ok_or("the topic was deleted")?;
         let lost = cover(&registration.integrity.lost, &integrity.given_up);
         // A new replica may have a log from an earlier assignment.
         let is_settled = !registration.is_newcomer(self.node.id);
@@ -164,7 +164,7 @@ impl Scrubber {
         };
         timeout(CLEANER_TIMEOUT, is_free).await.map_err(|_| {
             host.holds.end((place, id));
-            "its cleaner does not stop".to_owned()
+            "its log cleaner did not pause in time".to_owned()
         })
     }
 
@@ -173,7 +173,7 @@ impl Scrubber {
         self.host()
             .holds
             .renew((place, id), self.host().monotonic())
-            .ok_or_else(|| "its log has changed meanwhile".to_owned())
+            .ok_or_else(|| "its log changed during the operation".to_owned())
     }
 
     async fn start_of_copy(&self, place: Place, id: u64) -> Reply {
@@ -192,7 +192,7 @@ impl Scrubber {
         let piece = piece.await.map_err(|error| error.to_string())?;
 
         if start < self.held(place, id)?.first_base_offset() {
-            return Err(format!("retention has deleted offset {start} meanwhile"));
+            return Err(format!("retention deleted offset {start} during the copy"));
         }
         if piece.end_offset <= start {
             self.host().change_findings(place, |findings| findings.suspects.insert(start));
@@ -242,10 +242,16 @@ impl Scrubber {
         self.host().change_findings(partition.place(), |findings| {
             // A read takes its bytes from the page cache, which may be corrupt while the device is sound.
             let is_confirmed = |base_offset: Offset| found.iter().any(|it| it.base_offset == base_offset);
-            findings.integrity.corrupt.retain(|it, _| findings.is_offline || !offsets.contains(it) || is_confirmed(*it));
+            findings
+                .integrity
+                .corrupt
+                .retain(|it, _| findings.is_offline || !offsets.contains(it) || is_confirmed(*it));
             for Damage { base_offset, reason } in found {
                 if findings.add_corrupt(*base_offset, reason.clone()) {
-                    tracing::error!(target: TARGET, "A scrub has found damage in {}: {reason}", partition.topic_partition);
+                    tracing::error!(
+                        target: TARGET,
+                        "A scrub (check of the stored data) found corruption in {}: {reason}", partition.topic_partition
+                    );
                 }
             }
         });

@@ -71,7 +71,10 @@ impl Scrubber {
         } else {
             let ended = self.verifications.wait_if_begun(request.id).await;
             return ended.ok_or_else(|| {
-                (ResponseError::NotLeaderOrFollower, format!("broker {} does not lead it", self.node.id))
+                (
+                    ResponseError::NotLeaderOrFollower,
+                    format!("broker {} is not the leader of this partition", self.node.id),
+                )
             });
         };
         self.verifications
@@ -83,10 +86,14 @@ impl Scrubber {
     /// The operator prefers this replica of a partition without a leader, so it gives up the records that it lacks.
     async fn give_up_without_leader(self: Arc<Self>, place: Place) -> Verification {
         let (repairs, finding) = match self.repair_apart(place, Job::GiveUp).await {
-            Ok(repairs) => (repairs, "It has no leader".to_owned()),
-            Err(failure) => {
-                (Vec::new(), format!("It has no leader. Broker {} gives nothing up: {}", self.node.id, failure.reason))
-            }
+            Ok(repairs) => (repairs, "The partition has no leader".to_owned()),
+            Err(failure) => (
+                Vec::new(),
+                format!(
+                    "The partition has no leader. Broker {} did not declare any records lost: {}",
+                    self.node.id, failure.reason
+                ),
+            ),
         };
         Verification {
             verdict: Verdict::NotSeen,
@@ -109,7 +116,7 @@ impl Scrubber {
         }
         pass.heal_heads().await;
         if let Err(reason) = pass.compare_logs().await {
-            pass.find(Verdict::NotSeen, format!("The replicas were not compared to the end: {reason}"));
+            pass.find(Verdict::NotSeen, format!("The comparison of the replicas did not finish: {reason}"));
         }
         pass.check_starts().await;
         pass.check_tier().await;
@@ -156,12 +163,16 @@ impl Scrubber {
         match verification.verdict {
             Verdict::Different => tracing::error!(
                 target: TARGET,
-                "The replicas of {name} differ, and nothing was changed. {finding}. Choose the right one with: milena verify --topic {} --partition {} --prefer BROKER",
+                "The replicas of {name} differ, and nothing was changed. {finding}. Choose the correct replica with: \
+                 milena verify --topic {} --partition {} --prefer BROKER",
                 name.topic, name.partition
             ),
-            Verdict::Damaged => tracing::error!(target: TARGET, "{name} has damage that cannot be repaired. {finding}"),
+            Verdict::Damaged => tracing::error!(
+                target: TARGET,
+                "{name} has corrupt or missing data that cannot be repaired (see docs/recovery.md). {finding}"
+            ),
             Verdict::NotSeen => {
-                tracing::info!(target: TARGET, "{name} is not verified, and will be tried again. {finding}");
+                tracing::info!(target: TARGET, "{name} could not be verified. The broker will retry. {finding}");
             }
             Verdict::Equal => tracing::debug!(target: TARGET, "{name} is verified"),
         }
@@ -207,7 +218,7 @@ impl<'a> Pass<'a> {
             pass.find(Verdict::NotSeen, format!("The replica on broker {broker} is not in sync"));
         }
         if let Some(broker) = prefer.filter(|_| first.is_none()) {
-            pass.find(Verdict::NotSeen, format!("Broker {broker} has no in-sync replica, so it is not preferred"));
+            pass.find(Verdict::NotSeen, format!("Broker {broker} has no in-sync replica, so it cannot be preferred"));
         }
         pass
     }
@@ -315,18 +326,19 @@ impl<'a> Pass<'a> {
         }
         match self.scrubber.run_job(broker, self.partition.place(), Job::GiveUp).await {
             Ok(Answer::Done(repairs)) => self.verification.repairs.extend(repairs),
-            Err(reason) => self.refusal = Some(format!("Nothing was given up on {reason}")),
+            Err(reason) => self.refusal = Some(format!("No records were declared lost on {reason}")),
             Ok(_) => {}
         }
     }
 
     fn describe(&self, Difference { ranges, is_of_keys, .. }: &Difference) -> Vec<String> {
         let (first, what) = (self.brokers[0], if *is_of_keys { "live keys" } else { "batches" });
-        let hint = if *is_of_keys { "; one may lack a later record or tombstone of these keys" } else { "" };
+        let hint =
+            if *is_of_keys { "; one replica may be missing a later record or tombstone for these keys" } else { "" };
         let differing = self.brokers.iter().zip(ranges).filter(|(_, ranges)| !ranges.is_empty());
         differing
             .map(|(id, ranges)| {
-                format!("Brokers {first} and {id} have other {what} at the offsets {}{hint}", describe(ranges))
+                format!("Brokers {first} and {id} have different {what} at the offsets {}{hint}", describe(ranges))
             })
             .collect()
     }
@@ -377,7 +389,7 @@ impl<'a> Pass<'a> {
             if status.lost_from.is_some() {
                 let mut findings = Vec::new();
                 self.heal(vec![(broker, Job::Heal)], &mut findings).await;
-                let way_out = format!(". To give them up, verify the partition with --prefer {broker}");
+                let way_out = format!(". To declare these records lost, verify the partition with --prefer {broker}");
                 let way_out = if self.partition.leader_epoch().is_some() && broker == self.scrubber.node.id {
                     &*way_out
                 } else {
@@ -414,10 +426,11 @@ impl<'a> Pass<'a> {
             if status.lost_from.is_none() && start > reader.log_start_offset() && kept().is_some() {
                 let lost = describe(std::slice::from_ref(&(reader.log_start_offset()..start)));
                 // DeleteRecords under an earlier leader may have reached only this follower.
-                let cure = "Unless they were deleted, stop it, move the partition's directory away, and start it before it leads";
+                let cure = "Unless these records were deleted on purpose, stop that broker before it becomes the \
+                    leader, move the partition's directory out of the log dir, and start the broker again";
                 self.find(
                     Verdict::NotSeen,
-                    format!("Broker {broker} lacks the offsets {lost}, which have not expired. {cure}"),
+                    format!("Broker {broker} is missing the offsets {lost}, which have not expired. {cure}"),
                 );
             }
         }
@@ -432,15 +445,15 @@ impl<'a> Pass<'a> {
                 scrubbed.losses
             }
             Err(PartitionError::Tier(error)) if error.is_lost() && self.partition.tier() == tier => {
-                vec![format!("The tier lacks its manifest: {error}")]
+                vec![format!("The manifest (list of segments) in remote storage is missing or corrupt: {error}")]
             }
-            Err(error) => return self.find(Verdict::NotSeen, format!("The tier was not checked: {error}")),
+            Err(error) => return self.find(Verdict::NotSeen, format!("Remote storage was not checked: {error}")),
         };
 
         // Another broker may lead by now, and have removed these objects. The caller notices a new leader.
         if !losses.is_empty() && !node.confirms_metadata().await {
             let reason = "this broker's metadata may be outdated";
-            return self.find(Verdict::NotSeen, format!("The tier was not checked: {reason}"));
+            return self.find(Verdict::NotSeen, format!("Remote storage was not checked: {reason}"));
         }
         for loss in losses {
             self.find(Verdict::Damaged, loss);

@@ -118,7 +118,7 @@ impl CachedChunk {
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<Option<(FileRange, Offset)>, TierError> {
-        let lacks = || self.object.damaged("it lacks an offset of its index");
+        let lacks = || self.object.damaged("it does not contain an offset that its index lists");
         let span = self.spans.holding(offset).ok_or_else(lacks)?;
         let first = if span.is_shared {
             span.find(&self.read(std::slice::from_ref(span))?, offset).ok_or_else(lacks)?
@@ -159,7 +159,7 @@ impl CachedChunk {
             return Ok(bytes);
         }
         self.is_damaged.store(true, Ordering::Relaxed);
-        Err(TierError::local(format_args!("the cached copy of {} is damaged", self.object)))
+        Err(TierError::local(format_args!("the cached copy of {} is corrupt", self.object)))
     }
 }
 

@@ -115,10 +115,11 @@ impl Remote {
                 Ok(index) => index.producers.clone(),
                 Err(error) if !error.is_lost() || !self.is_lost_for_good(place, &segment).await? => return Err(error),
                 Err(error) => {
-                    self.note_loss(format!("a replica passes over a lost index: {error}"));
+                    self.note_loss(format!("a replica skipped a lost index: {error}"));
                     tracing::warn!(
                         target: "kafka.log.remote.RemoteLogManager",
-                        "A replica of {} restarts without a lost index, and may not know every producer: {error}", self.prefix(place)
+                        "A replica of {} restarts from remote storage, but an index there is lost. The replica may not \
+                         know every producer, so it may store a retried batch twice: {error}", self.prefix(place)
                     );
                     if end < tier.end() {
                         offset = end + 1;

@@ -33,15 +33,19 @@ pub(super) fn judge(led: &Led, gap: &Range<Offset>, age: Duration) -> Verdict {
     let may_lose_records = has_waited && consent.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let verdict = decide(gap, &led.partition.follower_logs(), may_lose_records);
 
-    let lacks =
-        format!("{name} has the offsets {} to {} neither in remote storage nor on this disk", gap.start, gap.end - 1);
+    let lacks = format!(
+        "The offsets {} to {} of {name} are neither in remote storage nor on this broker's disk",
+        gap.start,
+        gap.end - 1
+    );
     match verdict {
         Verdict::Skip => {}
-        Verdict::GiveWay => remote.warn(format_args!("{lacks}. A replica that has them will lead")),
+        Verdict::GiveWay => remote.warn(format_args!("{lacks}. A replica that has them will become the leader")),
         Verdict::WaitFor(id) => {
             let message = format!(
-                "{lacks}. Broker {id} may have them, and nothing is uploaded until it is in sync. If it runs and stays out of sync, see \
-                 \"A segment that was removed by hand\" in docs/tiering.md. To go on without these records, set {CONSENT}=true for the topic"
+                "{lacks}. Broker {id} may have them, so uploads are paused until it is in sync. If that broker is \
+                 running but stays out of sync, see \"A segment that was removed by hand\" in docs/tiering.md. To \
+                 continue without these records, set {CONSENT}=true for the topic"
             );
             remote.warn(format_args!("{message}"));
             remote.note_loss(message);

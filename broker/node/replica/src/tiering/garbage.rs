@@ -86,7 +86,10 @@ impl<'a> Garbage<'a> {
         {
             self.retry_at = Instant::now() + duties.interval();
             if error.is_lost() {
-                duties.remote.note_loss(format!("{} lacks its manifest: {error}", self.led.partition.topic_partition));
+                duties.remote.note_loss(format!(
+                    "the manifest (list of segments) of {} is missing or corrupt: {error}",
+                    self.led.partition.topic_partition
+                ));
             }
             duties
                 .remote

@@ -90,7 +90,7 @@ impl<'a> Pauses<'a> {
         if !matches!(error, PartitionError::Refused(_)) {
             self.duties
                 .remote
-                .warn(format_args!("{} cannot {step}, and will try again: {error}", partition.topic_partition));
+                .warn(format_args!("{} cannot {step} and will retry: {error}", partition.topic_partition));
         }
         if matches!(error, PartitionError::Tier(error) if error.is_lost()) {
             self.duties.remote.note_loss(format!("{} cannot {step}: {error}", partition.topic_partition));
@@ -245,7 +245,7 @@ impl Led {
         if start > tier.start {
             tracing::info!(
                 target: "kafka.log.remote.RemoteLogManager",
-                "{} starts at offset {start} from now on, due to log retention", partition.topic_partition
+                "{} now starts at offset {start} due to log retention", partition.topic_partition
             );
         }
         // This also completes what an earlier leader has committed.

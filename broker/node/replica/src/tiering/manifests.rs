@@ -57,7 +57,7 @@ pub(super) async fn keep(led: &Led) {
             }
             Err(error) => {
                 manifests.surveyed = None;
-                pauses.after_failure(&led.partition, "copy to remote storage", &error).await;
+                pauses.after_failure(&led.partition, "copy segments to remote storage", &error).await;
             }
         }
     }
@@ -98,7 +98,9 @@ impl<'a> Manifests<'a> {
             }
             if led.duties.remote.has_lost(partition.place(), &tier) {
                 let name = &partition.topic_partition;
-                led.duties.remote.note_loss(format!("{name} lacks its manifest, and its segments do not replace it"));
+                led.duties.remote.note_loss(format!(
+                    "the manifest (list of segments) of {name} is lost and cannot be rebuilt from the remote segments"
+                ));
             }
             self.garbage.on_tier(tier.first_version);
             self.surveyed = Some(tier.first_version).filter(|_| !has_gap);
@@ -218,8 +220,8 @@ impl<'a> Manifests<'a> {
         };
         tracing::warn!(
             target: "kafka.log.remote.RemoteLogManager",
-            "The manifest of {} was lost, and is rebuilt from its {} segments. No object is removed while \
-             remote.log.orphan.removal.paused is set",
+            "The manifest (list of segments) of {} in remote storage was lost, and is being rebuilt from its {} \
+             segments. No objects are deleted while remote.log.orphan.removal.paused is set: see docs/tiering.md",
             self.led.partition.topic_partition, catalog.segments.len()
         );
         let id = self.id(tier.version + 1);
@@ -286,8 +288,9 @@ impl<'a> Manifests<'a> {
         };
         tracing::warn!(
             target: "kafka.log.remote.RemoteLogManager",
-            "The remote store knows more of {} than the metadata. Its tier goes on with the offsets {} to {}, and no object is \
-             removed while remote.log.orphan.removal.paused is set",
+            "Remote storage has a newer state of {} than the cluster metadata. The remote log continues with start \
+             offset {} and end offset {}. No objects are deleted while remote.log.orphan.removal.paused is set: see \
+             docs/tiering.md",
             self.led.partition.topic_partition, next.catalog.start, next.catalog.end
         );
         self.commit(TierChange::Found, tier, id, next).await?;

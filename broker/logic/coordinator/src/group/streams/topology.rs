@@ -318,7 +318,8 @@ fn check_size(subtopologies: &BTreeMap<Arc<str>, ConfiguredSubtopology>) -> Resu
         return Ok(());
     }
     Err(Trouble::partitions(format!(
-        "The topology has {tasks} tasks with {inputs} inputs. A group may have {TASKS_MAX} tasks with {TASK_INPUTS_MAX} inputs."
+        "The topology has {tasks} tasks with {inputs} inputs. A group may have at most {TASKS_MAX} tasks with \
+         {TASK_INPUTS_MAX} inputs."
     )))
 }
 

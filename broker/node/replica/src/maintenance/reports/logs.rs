@@ -77,7 +77,10 @@ fn warn_of_missing_log_dir(node: &ReplicaNode) {
     let (count, Some(example)) = (partitions.len(), partitions.first()) else { return };
     tracing::warn!(
         target: "state.change.logger",
-        "Partitions without a leader were in a log dir that this broker does not find: {count}, such as {example}. That disk may have the last copies of their records. Stop the broker, mount the disk, and start it. If the disk is lost for good, start all other replicas, and then give its records up with kafka-leader-election.sh --election-type unclean"
+        "{count} partition(s) without a leader, such as {example}, were stored in a log dir that this broker cannot \
+         find. That disk may have the last copies of their records. Stop the broker, mount the disk, and start the \
+         broker again. If the disk is permanently lost, start all other replicas, and then accept the loss of its \
+         records with kafka-leader-election.sh --election-type unclean"
     );
 }
 
@@ -98,6 +101,9 @@ fn warn_of_waiting(node: &ReplicaNode, reports: &[LogReport]) {
     let Some(example) = example else { return };
     tracing::warn!(
         target: "state.change.logger",
-        "Partitions wait for a leader: {count} on this broker, such as {example}. Their replicas on brokers {offline:?} are offline and may have acknowledged records that the others lack. Start these brokers with all their disks. To elect the best present logs and give those records up, run kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --all-topic-partitions"
+        "{count} partition(s) on this broker, such as {example}, are waiting for a leader. Their replicas on brokers \
+         {offline:?} are offline and may have acknowledged records that the other replicas do not have. Start these \
+         brokers with all their disks. To accept the loss of those records and elect the best available replicas, run \
+         kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --all-topic-partitions"
     );
 }

@@ -42,11 +42,16 @@ impl Directories {
         let Some(path) = self.rename_to_stray(log_dir, &path, partition) else { return };
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "The metadata gives this broker no replica of {partition}; its log is kept as {}", path.display()
+            "The metadata does not assign a replica of {partition} to this broker. The log is quarantined as {}",
+            path.display()
         );
         let note = |offset| self.with(log_dir, |dir| aside::note_own_from(&**dir.disk(), &path, offset));
         if let Some(Err(error)) = own_from.and_then(note) {
-            tracing::warn!(target: "kafka.log.LogManager", "An export of {partition} will take all its records: {error}");
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "Cannot record where the mirrored records of {partition} end, so an export of its quarantined log will \
+                 include all records: {error}"
+            );
         }
     }
 
@@ -100,9 +105,17 @@ impl Directories {
         if let Some(path) = self.rename_to_stray(log_dir, path, partition) {
             let path = path.display();
             if is_alarm {
-                tracing::error!(target: "kafka.log.LogManager", "The old log of {partition} is kept as {path} after its reassignment: {reason}");
+                tracing::error!(
+                    target: "kafka.log.LogManager",
+                    "The old log of {partition} may have the last copy of some records, so it is quarantined as {path} \
+                     after the reassignment: {reason}"
+                );
             } else {
-                tracing::warn!(target: "kafka.log.LogManager", "The old log of {partition} is not compared, and stays as {path}: {reason}");
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "The old log of {partition} could not be verified after the reassignment, so it is quarantined as \
+                     {path}: {reason}"
+                );
             }
         }
     }

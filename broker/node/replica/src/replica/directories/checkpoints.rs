@@ -86,7 +86,10 @@ impl Directories {
             checkpointed.remove(&checkpoint);
             if error.is_full() {
                 // The old one stays, which is only older; the next round tries again.
-                tracing::warn!(target: "kafka.log.LogManager", "the disk is full: {error}");
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "Cannot write a checkpoint because the disk is full. The broker will retry: {error}"
+                );
             } else {
                 self.fail(log_dir, error);
             }

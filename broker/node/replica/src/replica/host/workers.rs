@@ -58,7 +58,7 @@ impl Workers {
         if !has_one_thread()
             && let Err(error) = std::thread::Builder::new().name("rouser".to_owned()).spawn(run)
         {
-            tracing::warn!("a disk that hangs may stop this broker: cannot start a thread: {error}");
+            tracing::warn!("Cannot start a watchdog thread, so an unresponsive disk may block this broker: {error}");
         }
         owner
     }

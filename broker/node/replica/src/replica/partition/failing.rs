@@ -73,7 +73,7 @@ impl Partition {
         if !self.is_offline() && !self.is_retired() {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "{} is offline from now on, the other partitions are not: {reason}", self.topic_partition
+                "{} is now offline on this broker (other partitions are not affected): {reason}", self.topic_partition
             );
         }
         self.fail();

@@ -135,7 +135,7 @@ impl Partition {
                     let name = &self.topic_partition;
                     tracing::info!(
                         target: "kafka.server.ReplicaFetcherThread",
-                        "truncating {name} from {end} to {offset}: its leader has other records from there on"
+                        "Truncating {name} from offset {end} to {offset}, where its log diverges from the leader's"
                     );
                 }
                 crate::env::blocking(|| self.lend(&mut log, |log| self.truncate(log, offset, now, write_checkpoints)))

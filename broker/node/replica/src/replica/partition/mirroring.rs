@@ -280,7 +280,10 @@ impl Partition {
                 let (name, end) = (&self.topic_partition, log.log_end_offset());
                 self.truncate(log, offset, now, write_checkpoints)?;
                 self.on_log_changed(log);
-                tracing::info!(target: "kafka.log.LogManager", "truncated {name} from {end} to {offset}: its mirror has stopped there");
+                tracing::info!(
+                    target: "kafka.log.LogManager",
+                    "Truncated uncommitted records of {name} from offset {end} to {offset}, where its mirror stopped"
+                );
             }
             self.lead_or_follow(log, registration, &image)?;
             self.host.unreported.add([self.topic_id]);

@@ -135,8 +135,8 @@ impl Partition {
         self.directory().note_aside();
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "The leader of {} lacks the offsets {} to {}, which may have been acknowledged. They lie aside in {}: see \
-             \"milena storage aside\"",
+            "The leader of {} does not have the offsets {} to {}, which may have been acknowledged. These records are \
+             quarantined in {}: run \"milena storage aside\" to list them",
             self.topic_partition, offsets.start, offsets.end - 1, self.directory().path.display()
         );
     }
@@ -234,7 +234,10 @@ impl Commit for Partition {
                 // The sync has not failed: it lacks a file descriptor, so it tries again.
                 Err(error) if error.operation == "open" && error.is_full() && !self.is_retired() => {
                     let name = &self.topic_partition;
-                    tracing::warn!(target: "kafka.log.LogManager", "the sync of {name} has to wait: {error}");
+                    tracing::warn!(
+                        target: "kafka.log.LogManager",
+                        "Cannot open a file to sync {name} to disk. The broker will retry: {error}"
+                    );
                     std::thread::sleep(DESCRIPTOR_WAIT);
                 }
                 synced => break (synced, has_synced, for_topic_id),
@@ -252,7 +255,7 @@ impl Commit for Partition {
             Err(error) => {
                 tracing::error!(
                     target: "kafka.log.LogManager",
-                    "sync of {} failed and is not tried again: {error}", self.topic_partition
+                    "Failed to sync {} to disk, and the sync will not be retried: {error}", self.topic_partition
                 );
                 if !self.failed_where_it_was(&error) {
                     log.on_sync_failed();

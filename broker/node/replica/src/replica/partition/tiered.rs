@@ -51,7 +51,10 @@ impl Partition {
     }
 
     fn remote(&self) -> Result<&Arc<Remote>, TierError> {
-        self.host.remote.get().ok_or_else(|| TierError::Local("this broker has no remote store".to_owned()))
+        self.host
+            .remote
+            .get()
+            .ok_or_else(|| TierError::Local("this broker has no remote storage configured".to_owned()))
     }
 
     /// Wakes its consumers and its fetcher after a download.
@@ -244,7 +247,8 @@ impl Partition {
     ) -> Result<(), StorageError> {
         tracing::info!(
             target: "kafka.log.remote.RemoteLogManager",
-            "{} begins anew at offset {offset}: the records before it are in remote storage", self.topic_partition
+            "The local log of {} restarts at offset {offset}: the earlier records are in remote storage",
+            self.topic_partition
         );
         let from = offset.min(log.log_start_offset());
         let restarted = self.cut(log, from, write_checkpoints, |log| {

@@ -30,14 +30,14 @@ impl Scrubber {
         let (facts, ()) = self.decide(target, |situation| situation.may_give_up()).await?;
         if !self.node.image().features.records_integrity() {
             return Err(Failure::cheap(
-                "no replica would keep its copy of the lost records: raise milena.version to 7",
+                "other replicas would not keep their copies of the lost records: raise milena.version to 7 first",
             ));
         }
 
         let lost = facts.integrity.lost_head.clone();
         if !lost.is_empty() && facts.registration.leader == self.node.id {
-            self.give_up_head(target, lost.clone(), "the operator has given them up").await?;
-            repairs.push(format!("Broker {} has given up the offsets {}", self.node.id, describe(&[lost])));
+            self.give_up_head(target, lost.clone(), "the operator declared them lost").await?;
+            repairs.push(format!("Broker {} declared the offsets {} lost", self.node.id, describe(&[lost])));
         }
         if is_salvaged(&facts.integrity) {
             let serving = target.partition.as_ref().filter(|partition| !partition.is_offline());
@@ -116,14 +116,14 @@ impl Scrubber {
 
         let all = lost.iter().fold(0..0, |all, offsets| cover(&all, offsets));
         self.record_loss(target, &all).await?;
-        let note = format!("the operator has given up its offsets {}, because {reason}", describe(&lost));
+        let note = format!("the operator declared its offsets {} lost, because {reason}", describe(&lost));
         let old = self.exchange(target, copy, (None, Offset::MAX), &note).await?;
         self.after_exchange(target, true).await;
 
-        Self::log_loss(target, &lost, "the operator has given them up");
+        Self::log_loss(target, &lost, "the operator declared them lost");
         let (id, name, old) = (self.node.id, &target.name, old.display());
         let sentence = format!(
-            "Broker {id} has given up the offsets {} of {name}. Its old log is quarantined as {old}.",
+            "Broker {id} declared the offsets {} of {name} lost. Its old log is quarantined as {old}.",
             describe(&lost)
         );
         Ok(self.report(target, all, &sentence, reason, true))

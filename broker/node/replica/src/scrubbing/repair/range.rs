@@ -52,7 +52,7 @@ impl Scrubber {
     pub(super) async fn fill(self: &Arc<Self>, target: &Target, offsets: Vec<Offset>) -> Result<Vec<String>, Failure> {
         let sources = |it: milena_integrity::Situation<'_>| Some(it.sources_of_range()).filter(|it| !it.is_empty());
         let (_, sources) = self.decide(target, |it| sources(it).ok_or(Obstacle::NoSource)).await?;
-        self.mend_each(target, offsets.into_iter().map(Aim::Gaps), "it had a gap", &sources).await
+        self.mend_each(target, offsets.into_iter().map(Aim::Gaps), "the log had a gap", &sources).await
     }
 
     /// Takes the records of the broker that the operator has preferred.
@@ -62,7 +62,7 @@ impl Scrubber {
         broker: i32,
         ranges: Vec<Range<Offset>>,
     ) -> Result<Vec<String>, Failure> {
-        let reason = format!("the operator has preferred broker {broker}");
+        let reason = format!("the operator chose broker {broker} with --prefer");
         let preferred = self.status_of(&Party::Replica(broker), target.place).await.map_err(Failure::cheap)?;
         if !target.reader.is_compacted() && !preferred.is_compacted {
             return self.mend_each(target, ranges.into_iter().rev().map(Aim::Replace), &reason, &[broker]).await;
@@ -109,7 +109,7 @@ impl Scrubber {
         // Recovery blames a hole on the segment after it.
         let found = self.check_segments(&target.reader, suspect - 1, suspect).await.map_err(Failure::costly)?;
         let Some(Damage { base_offset, reason }) = found.into_iter().find(|it| it.base_offset < recovery_point) else {
-            return Err(Failure::costly("its segments show no damage that another replica could mend"));
+            return Err(Failure::costly("no corruption that another replica could repair was found in its segments"));
         };
         let repair = self.mend(target, Aim::Refused(base_offset, recovery_point), reason, sources).await?;
         self.reopen(target);
@@ -184,10 +184,12 @@ impl Scrubber {
         self.host().change_findings(target.place, |it| it.integrity.corrupt.retain(|base, _| !offsets.contains(base)));
         let replaced = match aside_bytes {
             0 => String::new(),
-            _ => format!(" milena storage aside lists the {aside_bytes} bytes that it has replaced."),
+            _ => {
+                format!(" The {aside_bytes} replaced bytes are quarantined: run \"milena storage aside\" to list them.")
+            }
         };
         let sentence = format!(
-            "Broker {} has mended the offsets {} to {} of {}, with {copied_bytes} bytes of other replicas.{replaced}",
+            "Broker {} repaired the offsets {} to {} of {} with {copied_bytes} bytes from other replicas.{replaced}",
             self.node.id,
             offsets.start,
             offsets.end - 1,
@@ -203,7 +205,7 @@ impl Scrubber {
         let (dir, directories) = (partition.with_log(|log| log.dir()).await, self.node.replicas.directories());
         if crate::env::blocking(|| directories.names_in(partition.log_dir(), &dir)).is_empty() {
             return Err(Failure::cheap(
-                "its directory is missing; restart the broker, and it copies the partition again",
+                "its directory is missing; restart the broker to replicate the partition again",
             ));
         }
         Ok(())
@@ -237,7 +239,7 @@ impl Scrubber {
             piece = self.fetch(target, &wanted, sources).await?;
             if piece.is_none() && !mending.lock().pass_over() {
                 return Err(Failure::costly(format!(
-                    "no other replica has a good copy of offset {}",
+                    "no other replica has a valid copy of offset {}",
                     wanted.offsets.start
                 )));
             }
@@ -262,7 +264,9 @@ impl Scrubber {
                     return Ok(Some(piece));
                 }
                 Ok(_) => {}
-                Err(reason) => failure = Some(Failure::costly(format!("broker {broker} gives no batches: {reason}"))),
+                Err(reason) => {
+                    failure = Some(Failure::costly(format!("broker {broker} returned no batches: {reason}")))
+                }
             }
         }
         failure.map_or(Ok(None), Err)
@@ -276,7 +280,7 @@ impl Scrubber {
         partition.request_commit(Need::Sync);
         match replacement.map_err(Failure::costly)? {
             Replacement::Done(deletion) => self.node.replicas.schedule_deletion(partition.log_dir(), deletion),
-            Replacement::Outdated => return Err(Failure::costly("the log has changed meanwhile")),
+            Replacement::Outdated => return Err(Failure::costly("the log changed during the repair")),
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ impl Scrubber {
             self.host().integrity.of(target.place, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
 
         tracing::info!(target: TARGET, "Rebuilding {} from the log of broker {source}, because {reason}", target.name);
-        let note = format!("a copy of the log of broker {source} has replaced it, because {reason}");
+        let note = format!("it was replaced by a copy of the log of broker {source}, because {reason}");
         let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
         let sentence = format!(
             "Broker {} has rebuilt {} from the log of broker {source}. Its old log is quarantined as {}.",
@@ -81,7 +81,7 @@ impl Scrubber {
         let (replicas, registration) = (&self.node.replicas, self.registration(target.place)?);
         let Some(partition) = &target.partition else {
             if leader_epoch.is_some_and(|epoch| epoch != registration.leader_epoch) {
-                return Err(Failure::costly("the leader has changed meanwhile"));
+                return Err(Failure::costly("the leader changed during the repair"));
             }
             let replace = || replicas.replace_refused((&target.name, target.log_dir), copy, high_watermark, note);
             return crate::env::blocking(replace).map_err(Failure::costly);
@@ -89,8 +89,9 @@ impl Scrubber {
 
         let replaced =
             partition.replace_log(copy, (leader_epoch, high_watermark), note, || replicas.write_bounds(partition));
-        let old =
-            replaced.await.map_err(|error| Failure::costly(format!("the copy cannot replace its log: {error}")))?;
+        let old = replaced
+            .await
+            .map_err(|error| Failure::costly(format!("the copy cannot replace the local log: {error}")))?;
         // After a crash, the old high watermark could cover records that are not committed.
         crate::env::blocking(|| replicas.directories().write_checkpoints(partition.log_dir(), &replicas.all()));
         Ok(old)
@@ -116,7 +117,7 @@ impl Copying<'_> {
     async fn run(&mut self, note: &str) -> Result<(PathBuf, Status), Failure> {
         let (scrubber, target, first) = (self.scrubber, self.target, self.status().await?);
         let Answer::Start(start, producers) = self.ask(Ask::Start(self.hold)).await? else {
-            return Err(Failure::cheap(format!("broker {} does not say where its log begins", self.source)));
+            return Err(Failure::cheap(format!("broker {} did not return its log start offset", self.source)));
         };
         let (open, unique) = scrubber.to_rebuild(target)?;
         self.copy = Some(scrubber.step(move |_| Rebuild::begin(open, unique, start, &producers).map_err(unfit)).await?);
@@ -140,8 +141,9 @@ impl Copying<'_> {
             self.contains_offline_log().await?
         };
         let copy = self.copy.take().filter(|_| has_all);
-        let copy =
-            copy.ok_or_else(|| Failure::costly(format!("broker {} may lack records of this replica", self.source)))?;
+        let copy = copy.ok_or_else(|| {
+            Failure::costly(format!("broker {} may be missing records that this replica has", self.source))
+        })?;
 
         let old = scrubber.exchange(target, copy, (Some(registration.leader_epoch), last.high_watermark), note).await?;
         scrubber.after_exchange(target, false).await;
@@ -165,7 +167,7 @@ impl Copying<'_> {
             let wanted = if is_throttled { scrubber.piece_bytes() } else { PIECE_BYTES };
             let piece = match self.ask(Ask::Copy(self.hold, self.next_offset..end, wanted)).await? {
                 Answer::Piece(piece) if piece.end_offset > self.next_offset => piece,
-                _ => return Err(Failure::costly(format!("broker {} gives no batches", self.source))),
+                _ => return Err(Failure::costly(format!("broker {} returned no batches", self.source))),
             };
             let (bytes, now) = (piece.batches.len(), scrubber.node.now());
             scrubber.check_space(self.target, bytes as u64).map_err(|failure| Failure::costly(failure.reason))?;
@@ -209,7 +211,7 @@ impl Copying<'_> {
         if status.may_give_log {
             Ok(status)
         } else {
-            Err(Failure::cheap(format!("broker {} is not complete", self.source)))
+            Err(Failure::cheap(format!("the replica on broker {} may be corrupt or missing records", self.source)))
         }
     }
 
