@@ -46,7 +46,8 @@ impl FromStr for Endpoints {
             Some(Endpoint { name: name.to_owned(), host: host.to_owned(), port: port.parse().ok()? })
         };
         let entries = text.split(',').filter(|entry| !entry.is_empty());
-        let endpoints = entries.map(|entry| endpoint(entry).ok_or_else(|| format!("\"{entry}\" is no endpoint")));
+        let endpoints =
+            entries.map(|entry| endpoint(entry).ok_or_else(|| format!("\"{entry}\" is not a valid endpoint")));
         endpoints.collect::<Result<_, _>>().map(Self)
     }
 }

@@ -274,7 +274,7 @@ impl Controller {
 
         // The response may come from another node.
         let Some(response) = reply(submitted.response) else {
-            tracing::warn!("The active controller gave another operation's answer");
+            tracing::warn!("The active controller returned a response for a different operation");
             return Err(SubmitError::WrongReply);
         };
         Ok(Submitted { response, offset: submitted.offset })
@@ -462,7 +462,9 @@ impl Parts {
             // It does not heal: whoever waits is told at once.
             reason = node.failed() => tracing::error!("The metadata quorum failed: {reason}"),
             // The others refuse this copy of the metadata log.
-            () = peers.starts.until_refused() => tracing::error!("The controller stops: {}", StartError::OlderCopy),
+            () = peers.starts.until_refused() => {
+                tracing::error!("The controller is shutting down: {}", StartError::OlderCopy);
+            }
             () = async {
                 // An error says that the last handle is gone.
                 let _ = stopped.wait_for(|stop| *stop).await;
@@ -471,7 +473,7 @@ impl Parts {
         }
         drop(writer);
         if let Err(error) = node.shutdown().await {
-            tracing::error!("The metadata log was not closed in order: {error}");
+            tracing::error!("The metadata log was not closed cleanly: {error}");
         }
         published.close();
     }
@@ -492,7 +494,7 @@ impl Parts {
             if opened.has_others() {
                 return Err(StartError::Listener(error));
             }
-            tracing::warn!("The controller's listener stays closed: {error}");
+            tracing::warn!("The controller's listener could not be opened, so this node runs without it: {error}");
         }
         answers.begin(opened.node().clone());
         let joins_as = opened.joins_as();

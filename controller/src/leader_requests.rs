@@ -103,7 +103,7 @@ impl Leader {
             match asked {
                 Ok(Answer::VoterChanged(Ok(()))) => continue,
                 Ok(Answer::VoterChanged(Err(refusal))) => {
-                    tracing::info!("The metadata quorum does not take this controller's request: {refusal}");
+                    tracing::info!("The metadata quorum rejected this controller's request: {refusal}");
                 }
                 _ => {}
             }

@@ -45,7 +45,7 @@ pub enum RecoveryError {
     #[error("the metadata log cannot be read: {0}")]
     Unreadable(String),
     /// There is nothing to begin with.
-    #[error("{} holds no metadata of a cluster", .0.display())]
+    #[error("{} contains no cluster metadata", .0.display())]
     Empty(PathBuf),
 }
 

@@ -24,13 +24,13 @@ pub enum SubmitError {
         leader: Option<NodeId>,
     },
     /// The deadline passed; whether the operation happens is unknown.
-    #[error("the deadline passed before the operation was answered")]
+    #[error("the operation timed out")]
     TimedOut,
     /// Leadership was lost while the operation was under way; whether it happened is unknown.
-    #[error("leadership was lost while the operation was under way")]
+    #[error("leadership was lost while the operation was in progress")]
     OutcomeUnknown,
     /// Nothing was done: the operation makes more metadata than one entry can hold.
-    #[error("the operation makes {bytes} bytes of metadata, more than the {max} of one batch")]
+    #[error("the operation would write {bytes} bytes of metadata, more than the limit of {max} for one batch")]
     TooLarge {
         /// What it makes.
         bytes: usize,
@@ -44,7 +44,7 @@ pub enum SubmitError {
     #[error("the controller has stopped")]
     Stopped,
     /// The reply has the wrong type; whether the operation happened is unknown.
-    #[error("the controller gave another operation's answer")]
+    #[error("the controller returned a response for a different operation")]
     WrongReply,
 }
 

@@ -45,11 +45,13 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ),
     (
         "errors.deadletterqueue.copy.record.enable",
-        "Whether a dead letter of this share group has the key and the value of its record, or only headers that say where the record is.",
+        "Whether a dead-letter record of this share group includes the key and value of the original record, or only \
+         headers with its location.",
     ),
     (
         "errors.deadletterqueue.topic.name",
-        "Topic that gets the records that this share group rejects or gives up; empty means none.",
+        "Topic that receives the records that this share group rejects or that reach the delivery limit; empty means \
+         none.",
     ),
     ("share.assignment.interval.ms", "Shortest time in milliseconds between two new assignments of this share group."),
     (
@@ -60,31 +62,27 @@ const DOCUMENTATION: [(&str, &str); 27] = [
         "share.auto.offset.reset",
         "Where this share group begins to read: \"earliest\", \"latest\", or \"by_duration:\" with a duration such as PT1H before now.",
     ),
-    (
-        "share.delivery.count.limit",
-        "Number of times that a record is delivered to this share group before it is given up.",
-    ),
+    ("share.delivery.count.limit", "Maximum number of times that a record is delivered to this share group."),
     ("share.heartbeat.interval.ms", "Time in milliseconds between two heartbeats of a member of this share group."),
     (
         "share.isolation.level",
         "Whether this share group reads records of open and aborted transactions (\"read_uncommitted\") or not (\"read_committed\").",
     ),
-    (
-        "share.partition.max.record.locks",
-        "Most records of one partition that this share group may have out for processing.",
-    ),
+    ("share.partition.max.record.locks", "Maximum number of in-flight records per partition for this share group."),
     (
         "share.record.lock.duration.ms",
-        "Time in milliseconds for which a record belongs to the member that fetched it. Then it can go to another one.",
+        "Time in milliseconds for which a record is locked for the member that fetched it. After that, it can be \
+         delivered to another member.",
     ),
-    ("share.renew.acknowledge.enable", "Whether members may prolong the time for which a record belongs to them."),
+    ("share.renew.acknowledge.enable", "Whether members may renew the lock on a record."),
     (
         "share.session.timeout.ms",
         "Time in milliseconds without a heartbeat after which a member leaves this share group.",
     ),
     (
         "streams.acceptable.recovery.lag",
-        "Most offsets by which the state of a task may lag on a member that still counts as caught up. Members get it with each heartbeat.",
+        "Maximum lag, in offsets, of a task's state at which a member still counts as caught up. Members receive the \
+         value with each heartbeat.",
     ),
     (
         "streams.assignment.interval.ms",
@@ -103,11 +101,12 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ("streams.num.standby.replicas", "Number of standby copies of each task's state in this streams group."),
     (
         "streams.num.warmup.replicas",
-        "Most extra copies of tasks that this streams group warms up at a time. It has no effect.",
+        "Maximum number of warm-up replicas of tasks in this streams group. It has no effect.",
     ),
     (
         "streams.rack.aware.assignment.tags",
-        "Client tags that each member of this streams group should have, such as zone. A member that lacks one gets a status. The assignor sticky ignores them.",
+        "Client tags that each member of this streams group should have, such as zone. A member with a missing tag is \
+         notified by a status in its heartbeat response. The sticky assignor ignores the tags.",
     ),
     (
         "streams.session.timeout.ms",

@@ -25,7 +25,9 @@ impl LineLimit {
         let mut lines: Vec<String> = events.iter().take(left).map(line).collect();
         if events.len() > left {
             let (count, seconds) = (events.len() - left, WINDOW.as_secs());
-            lines.push(format!("{count} more {name} are not logged, nor are further ones for up to {seconds} seconds"));
+            lines.push(format!(
+                "{count} more {name} were not logged. Further ones are suppressed for up to {seconds} seconds"
+            ));
         }
         lines
     }

@@ -225,7 +225,7 @@ impl<'a> PartitionChange<'a> {
         let PartitionRegistration { leader, replicas, isr, elr, .. } = after;
         for id in elr {
             invariant!(!isr.contains(id), "replica {id} is both in sync and eligible");
-            invariant!(replicas.contains(id), "broker {id} is eligible, but is no replica");
+            invariant!(replicas.contains(id), "broker {id} is eligible, but is not a replica");
             invariant!(
                 self.unclean_shutdown_replica != Some(*id),
                 "replica {id} is eligible, but may have lost records"
@@ -235,7 +235,7 @@ impl<'a> PartitionChange<'a> {
             return Ok(());
         }
 
-        invariant!(replicas.contains(leader), "the new leader {leader} is no replica");
+        invariant!(replicas.contains(leader), "the new leader {leader} is not a replica");
         invariant!(isr.contains(leader), "the new leader {leader} is not in the ISR {isr:?}");
         invariant!(elr.is_empty() || self.keeps_eligible(isr), "the ISR {isr:?} commits without the ELR {elr:?}");
         let is_unclean = self.election == Election::Unclean || self.fallback.witnessed == Some(*leader);

@@ -151,7 +151,7 @@ impl Batch {
         if bytes > DECISION_BYTES_MAX {
             // The controller does not wait for the answers to its own operations.
             tracing::warn!(
-                "An operation with {} metadata records in {bytes} bytes is too large, and is refused",
+                "Rejected an operation that is too large: {} metadata records in {bytes} bytes",
                 records.len()
             );
             answer(to, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));

@@ -120,7 +120,7 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
     }
 
     let operation = Encoded::new(&request.operation).map_err(|error| {
-        tracing::error!("An operation cannot be sent to the active controller: {error}");
+        tracing::error!("Cannot send an operation to the active controller: {error}");
         SubmitError::OutcomeUnknown
     })?;
     // A connection may take long to open, and the leader must not decide what the asker has given up by then.
@@ -129,11 +129,11 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
         Ok(Answer::Submitted(outcome)) => outcome,
         Ok(Answer::Refused(reason)) => {
             // It may be starting or stopping.
-            tracing::info!("The active controller, node {}, refuses an operation: {reason}", leader.id);
+            tracing::info!("The active controller, node {}, rejected an operation: {reason}", leader.id);
             Err(SubmitError::OutcomeUnknown)
         }
         Err(LinkError::Broken(error)) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::warn!("The answer of the active controller, node {}, cannot be read", leader.id);
+            tracing::warn!("Cannot decode the response from the active controller, node {}", leader.id);
             Err(SubmitError::OutcomeUnknown)
         }
         Ok(_) | Err(LinkError::Broken(_)) => Err(SubmitError::OutcomeUnknown),

@@ -51,10 +51,12 @@ impl ElectionLog {
         };
         let (best, others): (Vec<_>, Vec<_>) = elections.into_iter().partition(|election| election.is_best);
 
-        for text in self.best.lines(now, "unclean elections", &best, |it| line(it, "No replica has a better log")) {
+        for text in
+            self.best.lines(now, "unclean elections", &best, |it| line(it, "No other replica has a more recent log"))
+        {
             tracing::info!(target: LOGGER, "{text}");
         }
-        let risk = "An absent replica or disk may have records that this leader lacks";
+        let risk = "An offline replica or disk may have records that this leader does not have";
         for text in self.others.lines(now, "unclean elections", &others, |it| line(it, risk)) {
             tracing::warn!(target: LOGGER, "{text}");
         }

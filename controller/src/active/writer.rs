@@ -218,7 +218,8 @@ impl Writer {
                         self.ask_itself(Operation::RemoveExpiredTokens);
                     }
                     (broker_id, broker_epoch) = deaths.next(|id| living(&self.published.image(), &sessions, id)) => {
-                        tracing::info!("The process of broker {broker_id} has ended: nobody listens at its address");
+                        tracing::info!("The process of broker {broker_id} has stopped: nothing is listening at its \
+                            address");
                         sessions.died(broker_id, broker_epoch, Instant::now());
                     }
                 }
@@ -294,7 +295,7 @@ impl Writer {
             if awaits_fencing(&self.waiting, broker_id, broker_epoch) || takeover.defers_fencing(broker_id) {
                 continue;
             }
-            tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session is over");
+            tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended");
             self.ask_itself(Operation::FenceBroker { broker_id, broker_epoch });
         }
     }
@@ -318,7 +319,7 @@ impl Writer {
         };
         let Some(Released { dead, registrations }) = takeover.release(&image, runs, now) else { return };
         for (broker_id, broker_epoch) in &dead {
-            tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session is over");
+            tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended");
         }
         if !dead.is_empty() {
             self.ask_itself(Operation::FenceBrokers(dead));
@@ -443,7 +444,12 @@ impl Writer {
                 self.waiting = left;
                 batch
             }
-            Err(error) => return tracing::error!("Requests were not decided: {error}"),
+            Err(error) => {
+                return tracing::error!(
+                    "The active controller failed to process a batch of requests. Restart this node if this repeats: \
+                     {error}"
+                );
+            }
         };
         let Batch { records, answers, elections, .. } = batch;
         if records.is_empty() {
@@ -510,7 +516,7 @@ impl Writer {
         let result = self.node.propose(term, records).await;
         match &result {
             Ok(()) => self.peers.statistics.committed(started.elapsed()),
-            Err(error) => tracing::warn!("A batch with {bytes} bytes of metadata records was discarded: {error}"),
+            Err(error) => tracing::warn!("A metadata change of {bytes} bytes failed: {error}"),
         }
         result
     }

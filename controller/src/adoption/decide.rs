@@ -78,15 +78,17 @@ impl Situation<'_> {
         }
         if let Some(reason) = self.lacks_majority(copy) {
             // These nodes have given up an adoption that this one had finished. Kafka's metadata is on them.
-            let given_up =
-                self.notes().filter(|note| note.is_done).map(|note| (note.node.id, "it is released".to_owned()));
+            let given_up = self
+                .notes()
+                .filter(|note| note.is_done)
+                .map(|note| (note.node.id, "it has been released to Apache Kafka".to_owned()));
             let given_up: BTreeMap<i32, String> = given_up.collect();
             return if given_up.is_empty() { Step::Refuse(reason) } else { Step::Wait(given_up) };
         }
 
         let chosen = winner.checked.filter(|(source, _)| *source == winner.node.id);
         let Some((_, digest)) = chosen else {
-            let waiting = [(winner.node.id, "it has the newest metadata, and has yet to offer it".to_owned())];
+            let waiting = [(winner.node.id, "it has the newest metadata, but has not offered it yet".to_owned())];
             return if winner.node.id == me { Step::Propose } else { Step::Wait(waiting.into()) };
         };
         if own.checked != chosen {
@@ -97,14 +99,17 @@ impl Situation<'_> {
             let others = self.notes().filter(|note| note.node.id != me && !note.is_done && !has_come(note));
             others.filter(|note| awaited.contains(&note.node.id)).map(|it| (it.node.id, reason.to_owned())).collect()
         };
-        let unmarked = behind(&|note| note.marked == Some(digest), "it has yet to guard its directories");
+        let unmarked = behind(
+            &|note| note.marked == Some(digest),
+            "it has not yet protected its directories against Apache Kafka",
+        );
         if !voters.contains(&me) {
             let may_mark = own.marked != Some(digest) && winner.marked == Some(digest);
-            let waiting = [(winner.node.id, "it waits for other nodes".to_owned())];
+            let waiting = [(winner.node.id, "it is waiting for other nodes".to_owned())];
             return if may_mark { Step::Mark } else { Step::Wait(waiting.into()) };
         }
         if own.marked != Some(digest) {
-            let unchecked = behind(&|note| note.checked == chosen, "it has yet to pass its checks");
+            let unchecked = behind(&|note| note.checked == chosen, "it has not passed its checks yet");
             return if unchecked.is_empty() { Step::Mark } else { Step::Wait(unchecked) };
         }
         if unmarked.is_empty() { Step::Finish } else { Step::Wait(unmarked) }
@@ -151,19 +156,21 @@ impl Situation<'_> {
     fn absent(&self, nodes: impl Iterator<Item = i32>) -> BTreeMap<i32, String> {
         let reason = |id: i32| match (self.heard.get(&id), self.own.direction) {
             _ if id == self.own.node.id => None,
-            (Some(Heard::Asked), _) => Some("no answer yet".to_owned()),
+            (Some(Heard::Asked), _) => Some("no response yet".to_owned()),
             (Some(Heard::Kafka { .. }), Direction::Adoption) | (Some(Heard::Milena { .. }), Direction::Release)
                 if self.gone.contains(&id) =>
             {
-                Some("it is named as gone, and still runs".to_owned())
+                Some("it is listed as gone, but is still running".to_owned())
             }
             _ if self.gone.contains(&id) => None,
             (Some(Heard::Note(note)), direction) if note.direction == direction => None,
             (Some(Heard::Empty), Direction::Adoption) => None,
-            (Some(Heard::Note(_)), _) => Some("it moves in the other direction".to_owned()),
-            (Some(Heard::Milena { .. }), Direction::Adoption) => Some("Milena runs there without leading".to_owned()),
-            (Some(Heard::Milena { .. } | Heard::Empty), _) => Some("Milena still runs there".to_owned()),
-            (Some(Heard::Kafka { .. }), _) => Some("Apache Kafka runs there".to_owned()),
+            (Some(Heard::Note(_)), _) => Some("it is migrating in the opposite direction".to_owned()),
+            (Some(Heard::Milena { .. }), Direction::Adoption) => {
+                Some("Milena is running there, but is not the quorum leader".to_owned())
+            }
+            (Some(Heard::Milena { .. } | Heard::Empty), _) => Some("Milena is still running there".to_owned()),
+            (Some(Heard::Kafka { .. }), _) => Some("Apache Kafka is running there".to_owned()),
             (Some(Heard::Silent(reason)), _) => Some(reason.clone()),
             (None, _) => Some("it has not connected".to_owned()),
         };
@@ -181,13 +188,13 @@ impl Situation<'_> {
     }
 }
 
-const NOT_ADOPTED: &str = "the controllers run a cluster that began on Milena, not with these directories. Correct the \
-    addresses of the controllers, or name new directories in log.dirs to join that cluster";
+const NOT_ADOPTED: &str = "the controllers belong to a cluster that was created by Milena, not migrated from these \
+    directories. Correct the controller addresses, or set log.dirs to new directories to join that cluster";
 
 fn too_few(counted: &[i32], needed: usize) -> String {
     format!(
-        "the voters with a sound copy of the metadata are {counted:?}, and at least {needed} must have one. Bring back the \
-         metadata log dir of another voter"
+        "only the voters {counted:?} have a valid copy of the metadata, but at least {needed} must have one. Restore \
+         the metadata log dir of another voter"
     )
 }
 

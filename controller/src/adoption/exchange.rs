@@ -97,7 +97,7 @@ impl Exchange {
                 Ok(_) => None,
                 Err(error) => return error.to_string(),
             };
-            let Some(heard) = heard else { return "its answer cannot be read".to_owned() };
+            let Some(heard) = heard else { return "its response cannot be decoded".to_owned() };
             if own.is_done && !matches!(&heard, Heard::Note(note) if !note.is_done) {
                 self.state.lock().told.insert(id);
             }
@@ -147,7 +147,9 @@ impl Answering for Exchange {
     async fn answer(&self, request: Request, _: tokio::time::Instant) -> Answer {
         match request {
             Request::Move(note) => {
-                let Some(note) = Note::decode(&note) else { return Answer::Refused("a note cannot be read".into()) };
+                let Some(note) = Note::decode(&note) else {
+                    return Answer::Refused("the migration status cannot be decoded".into());
+                };
                 let (id, is_done) = (note.node.id, note.is_done);
                 self.hear(id, Heard::Note(note.into()));
                 let mut state = self.state.lock();
@@ -166,7 +168,7 @@ impl Answering for Exchange {
                 }
                 Answer::NotLeader { leader: None }
             }
-            _ => Answer::Refused("it moves between Apache Kafka and Milena".to_owned()),
+            _ => Answer::Refused("it is migrating between Apache Kafka and Milena".to_owned()),
         }
     }
 }

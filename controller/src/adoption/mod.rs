@@ -308,7 +308,7 @@ pub fn found(config: &ControllerConfig, disk: Arc<dyn Disk>, dir: &Path, choice:
     });
     let membership = Membership { voters: vec![choice.copy.voters.keys().copied().collect()], nodes: nodes.collect() };
     let last = LogId { term: choice.copy.epoch.max(0) as u64 + 1, index: FIRST_INDEX };
-    let node = *choice.copy.voters.keys().find(|voter| voter.id == me.id).ok_or("this node is no voter")?;
+    let node = *choice.copy.voters.keys().find(|voter| voter.id == me.id).ok_or("this node is not a voter")?;
 
     let (mut segments, _) = Segments::open(Arc::clone(&disk), dir, config.segment_bytes)?;
     snapshot::write(&*disk, dir, &snapshot_of(&image, last, membership.encode()?, Some(last)))?;

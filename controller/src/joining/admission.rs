@@ -25,8 +25,9 @@ const SAY_FIRST: Duration = Duration::from_secs(1);
 const SAY_AGAIN: Duration = Duration::from_secs(10);
 
 /// As Kafka's, such a node waits: the disk of the only controller may have been replaced, and a new cluster must not take the place of the old one.
-const ONLY_MYSELF: &str = "controller.quorum.bootstrap.servers names only this node, which was formatted with --no-initial-controllers. Name the controllers \
-     of its cluster there. To begin a new cluster instead, choose new log dirs and run \"milena storage format\" with --standalone";
+const ONLY_MYSELF: &str = "controller.quorum.bootstrap.servers lists only this node, which was formatted with \
+    --no-initial-controllers. Add the controllers of its cluster to that setting. To create a new cluster instead, \
+    choose new log dirs and run \"milena storage format\" with --standalone";
 
 /// Returns when the quorum has `member` in this role. All controllers are asked side by side: some may be silent.
 pub(crate) async fn join(peers: &Arc<Peers>, pool: &Pool, member: NodeId, role: Role) {
@@ -47,7 +48,7 @@ pub(crate) async fn join(peers: &Arc<Peers>, pool: &Pool, member: NodeId, role: 
         for id in peers.others() {
             answers.lock().entry(id).or_insert_with(|| {
                 asking.push(ask_until_joined(id));
-                "no answer yet".to_owned()
+                "no response yet".to_owned()
             });
         }
         tokio::select! {
@@ -59,12 +60,12 @@ pub(crate) async fn join(peers: &Arc<Peers>, pool: &Pool, member: NodeId, role: 
                 let mut said: Vec<String> =
                     answers.lock().iter().map(|(id, answer)| format!("{} ({answer})", peers.name(*id))).collect();
                 said.extend(peers.refusals.oldest().filter(|reason| reason == ONLY_MYSELF));
-                tracing::info!("Waiting to be taken into the metadata quorum by its leader: {}", said.join(", "));
+                tracing::info!("Waiting for the leader of the metadata quorum to add this node: {}", said.join(", "));
             }
         }
     }
 
-    tracing::info!("Node {} takes part in the metadata quorum", member.id);
+    tracing::info!("Node {} has joined the metadata quorum", member.id);
     peers.refusals.withdraw_own();
     answers.lock().keys().for_each(|id| peers.refusals.withdraw(&peers.name(*id)));
 }
@@ -91,9 +92,9 @@ async fn ask(peers: &Peers, pool: &Pool, id: i32, member: NodeId, role: Role) ->
         // A late answer is no refusal: the leader had begun to send the log.
         Ok(Answer::Refused(reason)) => return Err(reason),
         Ok(Answer::NotLeader { leader: Some(leader) }) if leader.id == member.id && leader != member => {
-            format!("another node with node.id {} leads", member.id)
+            format!("another node with node.id {} is the leader", member.id)
         }
-        Ok(_) => return Err("it does not lead".to_owned()),
+        Ok(_) => return Err("it is not the leader".to_owned()),
         Err(error) => return Err(error.to_string()),
     };
     peers.refusals.note(&peers.name(id), &reason);

@@ -26,8 +26,9 @@ const GRACE: Duration = Duration::from_secs(3);
 const SAY_AGAIN: Duration = Duration::from_secs(10);
 
 /// Why a node forms no cluster with others that are new.
-const LOST: &str = "the log dirs hold partitions, the metadata log that says what they are is gone, and no other controller has it. Bring the log dir with \
-     the metadata log back on one of them, or choose new log.dirs and keep these";
+const LOST: &str = "the log dirs contain partitions, but the metadata log that describes them is missing, and no other \
+    controller has it. Restore the log dir with the metadata log on one of the controllers, or set log.dirs to new \
+    directories and keep the current ones";
 
 /// How to begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +100,7 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
 fn awaited(silent: &[String], heard: &BTreeMap<i32, Standing>) -> String {
     let starting = heard.iter().filter(|(_, standing)| **standing == Standing::Starting);
     let starting: Vec<String> = starting.map(|(id, _)| id.to_string()).collect();
-    let lists = [("not reached", silent), ("still starting", &starting)];
+    let lists = [("unreachable", silent), ("still starting", &starting)];
     let named = lists.iter().filter(|(_, nodes)| !nodes.is_empty());
     let reasons: Vec<String> = named.map(|(state, nodes)| format!("{state}: {}", nodes.join(", "))).collect();
     if reasons.is_empty() { "none of them has the metadata log".to_owned() } else { reasons.join("; ") }

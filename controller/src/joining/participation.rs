@@ -47,28 +47,31 @@ impl Part {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartError {
     #[error(
-        "node {other} belongs to a cluster that was formed without this node, or that this node has left by a recovery. \
-         Stop it. To grow this node into a cluster, start it first and the others with new log dirs. Keep their present ones if clients have written to them"
+        "node {other} belongs to a cluster that was formed without this node, or that this node left in a recovery. \
+         Stop node {other}. To grow this node into a cluster, start it first, and then start the other nodes with new \
+         log dirs. Keep their current log dirs if clients have written to them"
     )]
     Stranger { other: i32 },
     #[error(
-        "another controller answers at {address}, which controller.quorum.bootstrap.servers names, and this new node would begin a cluster of its own. To \
-         join the other, choose new log dirs and run \"milena storage format\" with --no-initial-controllers first"
+        "another controller responds at {address}, which is listed in controller.quorum.bootstrap.servers, but this \
+         new node would create a separate cluster. To join the existing cluster, choose new log dirs and first run \
+         \"milena storage format\" with --no-initial-controllers"
     )]
     Unformatted { address: String },
     #[error(
-        "the metadata log was set aside, and controller.quorum.voters names no other controller that could have it. Name \
-         them, or move the log back from {SET_ASIDE_DIRECTORY}"
+        "the metadata log was quarantined, and controller.quorum.voters lists no other controller that could have a \
+         copy. Add the other controllers to that setting, or move the log back from {SET_ASIDE_DIRECTORY}"
     )]
     SetAside,
     #[error("{member} is not a member of the metadata quorum {members:?}")]
     NotAMember { member: NodeId, members: Vec<NodeId> },
 }
 
-const GROW_STATIC: &str = "controller.quorum.voters names several controllers, and this node is a cluster of its own. It grows when the others are started \
-     with new log dirs: they join it and receive its metadata";
-const GROW_DYNAMIC: &str = "controller.quorum.bootstrap.servers names several controllers, and this node is a cluster of its own. To let it grow, format \
-     new log dirs of the others with --no-initial-controllers, start them, and run kafka-metadata-quorum.sh add-controller on each";
+const GROW_STATIC: &str = "controller.quorum.voters lists several controllers, but this node is a single-node cluster. \
+    To grow the cluster, start the other nodes with new log dirs: they join this node and receive its metadata";
+const GROW_DYNAMIC: &str = "controller.quorum.bootstrap.servers lists several controllers, but this node is a \
+    single-node cluster. To grow the cluster, format new log dirs on the other nodes with --no-initial-controllers, \
+    start them, and run kafka-metadata-quorum.sh add-controller on each";
 
 /// A founder that `controller.quorum.voters` names has no directory in its id: the others cannot know it.
 fn founder(id: i32) -> NodeId {

@@ -57,11 +57,15 @@ impl Reserve {
 
         if let Err(error) = &filled {
             if !self.room.is_short() {
-                tracing::warn!("No room for the metadata log's reserve {}: {error}", self.path.display());
+                tracing::warn!(
+                    "Cannot reserve disk space for the metadata log in {}. New topics are rejected until space is \
+                     freed: {error}",
+                    self.path.display()
+                );
             }
             self.cut(disk, self.bytes);
         } else if self.room.is_short() {
-            tracing::info!("The metadata log has its reserve again: topics may be created");
+            tracing::info!("Disk space is reserved for the metadata log again: topics can be created");
         }
         self.room.0.store(filled.is_err(), Ordering::Release);
     }
@@ -73,7 +77,9 @@ impl Reserve {
         }
         if !self.room.0.swap(true, Ordering::AcqRel) {
             tracing::error!(
-                "The disk of the metadata log is full: it lives on its reserve, and only what makes no metadata or makes room is done"
+                "The disk of the metadata log is full, and the log is using its reserved space. New topics are \
+                 rejected; deletions and config changes still work. Free disk space: the node stops when the reserve \
+                 is used up"
             );
         }
         self.cut(disk, self.bytes.saturating_sub(bytes.next_multiple_of(PIECE_BYTES)));

@@ -34,7 +34,10 @@ pub enum MetadataLogError {
         source: io::Error,
     },
     /// Bytes that had been durable cannot be read any more.
-    #[error("the metadata log is damaged at byte {position} of {}, where acknowledged metadata was written. If other controllers run, \"milena storage recover --join\" lets this node take the metadata from them. A single node needs this file from a backup. Keep the log dirs: they hold the records", path.display())]
+    #[error("the metadata log is corrupt at byte {position} of {}, where acknowledged metadata was written. If other \
+        controllers are running, run \"milena storage recover --join\" so that this node copies the metadata from \
+        them. On a single node, restore this file from a backup. Keep the log dirs: they contain the records",
+        path.display())]
     Damaged {
         /// The damaged file.
         path: PathBuf,
@@ -42,13 +45,13 @@ pub enum MetadataLogError {
         position: u64,
     },
     /// A file in the middle of the sequence is gone.
-    #[error("the metadata log lacks {}", path.display())]
+    #[error("the metadata log is missing the file {}", path.display())]
     Missing {
         /// The missing file.
         path: PathBuf,
     },
     /// Frames that are valid one by one contradict each other.
-    #[error("the metadata log contradicts itself in {}: {reason}", path.display())]
+    #[error("the metadata log is inconsistent in {}: {reason}", path.display())]
     Contradiction {
         /// The file of the second frame.
         path: PathBuf,
@@ -113,7 +116,7 @@ impl View {
             Frame::Committed(id) => self.marks.committed = id,
             Frame::Closed => {}
             Frame::SnapshotHead { .. } | Frame::SnapshotRecords(_) | Frame::SnapshotEnd(_) => {
-                return Err("a frame of a snapshot stands in the log".to_owned());
+                return Err("the log contains a snapshot frame".to_owned());
             }
         }
         Ok(())
@@ -123,7 +126,7 @@ impl View {
     pub(crate) fn check(&self) -> Result<(), String> {
         match (self.marks.purged, self.entries.front()) {
             (Some(purged), Some(first)) if first.id.index != purged.index + 1 => {
-                Err(format!("the entries between {} and {} are gone", purged.index, first.id.index))
+                Err(format!("the entries between {} and {} are missing", purged.index, first.id.index))
             }
             _ => Ok(()),
         }
@@ -171,7 +174,7 @@ impl Segments {
             let path = segment_path(dir, active.number);
             let file = disk.open(&path, Open::Write).map_err(failed("open", &path))?;
             if tail.torn {
-                tracing::info!("Cutting torn bytes from {} at byte {}", path.display(), tail.end);
+                tracing::info!("Truncating an incomplete write from {} at byte {}", path.display(), tail.end);
                 file.truncate(tail.end).map_err(failed("cut", &path))?;
             }
             // What was read may have come from the page cache of a killed process: make it durable before anybody acts on it.
@@ -394,7 +397,7 @@ fn read_segment(path: &Path, bytes: &Bytes, segment: &mut Segment, view: &mut Vi
     while let Some(found) = frame::decode(segment.number, bytes, position) {
         tail.only_header = matches!(found.frame, Frame::Segment(_));
         if tail.only_header != (position == 0) {
-            return Err(contradiction("a segment has exactly one header, at its start".to_owned()));
+            return Err(contradiction("a segment must have exactly one header, at its start".to_owned()));
         }
         if let Frame::Entry(entry) = &found.frame {
             segment.index_max = segment.index_max.max(Some(entry.id.index));

@@ -222,7 +222,7 @@ pub(crate) fn check_next_voters(
     before: &BTreeSet<NodeId>,
     after: &BTreeSet<NodeId>,
 ) -> Result<(), BrokenInvariant> {
-    invariant!(!after.is_empty(), "no voter is left of {before:?}");
+    invariant!(!after.is_empty(), "no voter of {before:?} would remain");
     invariant!(after.contains(&leader) || !before.contains(&leader), "the leader {leader} removes itself");
     for added in after.difference(before) {
         let votes = after.iter().filter(|voter| voter.id == added.id).count();

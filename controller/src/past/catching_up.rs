@@ -59,7 +59,7 @@ impl CatchingUp {
         let dir = self.file.parent().unwrap_or(&self.file);
         if let Err(error) = self.disk.remove_file(&self.file).and_then(|()| self.disk.sync_dir(dir)) {
             tracing::warn!(
-                "{} cannot be removed: this node catches up once more after a restart: {error}",
+                "Cannot remove {}, so this node will catch up with the metadata quorum again after a restart: {error}",
                 self.file.display()
             );
         }

@@ -20,8 +20,8 @@ const ENTRIES: usize = 16;
 const CHECKED_BYTES: usize = 4096;
 
 /// Why a leader refuses a broker.
-pub(crate) const CONTRADICTED: &str = "its metadata contradicts that of the active controller, which has probably been \
-    restored from a backup. The broker takes the controller's metadata when it starts";
+pub(crate) const CONTRADICTED: &str = "its metadata conflicts with that of the active controller, which was probably \
+    restored from a backup. The broker adopts the controller's metadata when it restarts";
 
 /// The end of a metadata log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -32,8 +32,9 @@ pub(crate) const FILE: &str = "starts";
 const DISKS_MAX: usize = 1000;
 
 /// Why a node is refused, and what helps.
-pub(crate) const OLDER_COPY: &str = "its disk is an older or a second copy, such as a restored backup, and may lack what the node has acknowledged. Run \"milena storage recover --join\" \
-     on it: it then keeps its partitions and gets the metadata from the others";
+pub(crate) const OLDER_COPY: &str = "its disk is an outdated or duplicate copy, such as a restored backup, and may be \
+    missing metadata that the node has acknowledged. Run \"milena storage recover --join\" on that node: it keeps its \
+    partitions and copies the metadata from the other controllers";
 
 /// A node whose disk is an older copy of the one that this node knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -111,7 +112,7 @@ impl Starts {
         let file = config.dir.join(METADATA_DIRECTORY).join(FILE);
         let state = match disk.read(&file) {
             Ok(bytes) => State::parse(&String::from_utf8_lossy(&bytes)).map_err(|line| {
-                let reason = format!("no start of a controller can be read from \"{line}\"");
+                let reason = format!("cannot parse the controller startup entry \"{line}\"");
                 MetadataLogError::Contradiction { path: file.clone(), reason }
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => State::default(),
@@ -271,7 +272,10 @@ impl Starts {
             }
             if state.is_new {
                 if let Some(Err(error)) = state.catching_up.as_ref().map(|catching_up| catching_up.begin()) {
-                    tracing::warn!("This node cannot note that it has to catch up, and stays refused: {error}");
+                    tracing::warn!(
+                        "Cannot record on disk that this node must catch up, so the other controllers still refuse it: \
+                         {error}"
+                    );
                     return true;
                 }
                 // The disk was emptied, as it should be, and formatted as before.

@@ -75,17 +75,23 @@ impl Caller<'_> {
     /// Why the messages of this peer do not count at the moment.
     pub(super) fn refusal(&self, peers: &Peers) -> Option<String> {
         let Some(principal) = &self.principal else {
-            return Some("the controller's listener requires SASL. Compare listener.security.protocol.map".to_owned());
+            return Some(
+                "the controller's listener requires SASL. Compare listener.security.protocol.map on both nodes"
+                    .to_owned(),
+            );
         };
         let authorizer = self.access.authorizer.as_ref()?;
         let image = peers.published.image();
         // Without metadata the ACLs are unknown, so `allow.everyone.if.no.acl.found` must not count.
         let (is_allowed, reason) = if image.features.metadata_version() > 0 {
             let is_allowed = authorizer.allows_cluster_action(&image, principal, self.host);
-            (is_allowed, "lacks CLUSTER_ACTION. Add the nodes to super.users")
+            (is_allowed, "does not have the CLUSTER_ACTION permission. Add the nodes to super.users")
         } else {
             let is_allowed = authorizer.is_super_user(principal);
-            (is_allowed, "must wait until the controller knows the ACLs. If this lasts, add the nodes to super.users")
+            (
+                is_allowed,
+                "must wait until the controller has loaded the ACLs. If this persists, add the nodes to super.users",
+            )
         };
         (!is_allowed).then(|| format!("{} {reason}", principal.as_str().escape_debug()))
     }

@@ -139,7 +139,10 @@ async fn talk(
     };
     let Err(error) = talked.await else { return };
     if error.kind() == io::ErrorKind::PermissionDenied && peers.turned_away.is_news(ANYBODY, "", Instant::now()) {
-        tracing::warn!("The controller refused /{host}: {:.300}", error.to_string().escape_debug().to_string());
+        tracing::warn!(
+            "The controller refused a connection from /{host}: {:.300}",
+            error.to_string().escape_debug().to_string()
+        );
     } else {
         tracing::debug!("A connection to the controller ended: {error}");
     }
@@ -193,7 +196,8 @@ async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering)
     let mut reason = refusal(peers, hello).or_else(|| peers.twin(hello));
     if reason.is_none() && is_second_copy(peers, hello).await {
         reason = Some(format!(
-            "node {} runs elsewhere, and this process has a copy of its disk. Only one of the two may run",
+            "node {} is already running elsewhere, and this process has a copy of its disk. Only one of the two may \
+             run",
             hello.from.id
         ));
     }
@@ -202,7 +206,7 @@ async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering)
     let is_contradicted = reason.is_none() && differs() && answering.confirms_leadership().await && differs();
     if let Some(reason) = reason.or_else(|| is_contradicted.then(|| CONTRADICTED.to_owned())) {
         if peers.turned_away.is_news(hello.from.id, &reason, Instant::now()) {
-            tracing::warn!("Refused the connection of node {}: {reason}", hello.from.id);
+            tracing::warn!("Refused a connection from node {}: {reason}", hello.from.id);
         }
         return Err(Refusal { is_contradicted, ..Refusal::new(reason) });
     }
@@ -283,7 +287,7 @@ pub(super) async fn answer_message(
         Some(Request::Reverse) => None,
         Some(request) => Some(answering.answer(request, *answered_at).await),
         // A closed connection would look like the end of this process.
-        None => Some(Answer::Refused("its release does not know this message".to_owned())),
+        None => Some(Answer::Refused("its release does not support this request".to_owned())),
     };
     *answered_at = Instant::now();
     answer
@@ -294,7 +298,8 @@ fn refusal(peers: &Peers, hello: &Hello) -> Option<String> {
     let (caller, me) = (hello.from.id, peers.me.id);
     if hello.version != VERSION {
         return Some(format!(
-            "node {caller} speaks version {} of the controllers' messages, and node {me} version {VERSION}. Start the same release on both",
+            "node {caller} uses version {} of the controller protocol, but node {me} uses version {VERSION}. Run the \
+             same release on both",
             hello.version
         ));
     }
@@ -304,12 +309,13 @@ fn refusal(peers: &Peers, hello: &Hello) -> Option<String> {
     }
     if hello.to != me && hello.to != ANYBODY {
         return Some(format!(
-            "node {caller} looks for node {} here, and this is node {me}. Compare controller.quorum.voters with the node.id of each",
+            "node {caller} expects node {} at this address, but this is node {me}. Compare controller.quorum.voters \
+             with the node.id of each node",
             hello.to
         ));
     }
     if caller == me {
-        return Some(format!("two nodes have node.id {me}. Give one of them another"));
+        return Some(format!("two nodes have node.id {me}. Give one of them a different node.id"));
     }
     peers.objection(&hello.as_welcome())
 }
@@ -356,7 +362,7 @@ mod tests {
         let peers = Peers::on_empty_disk(&config, Arc::new(Published::new(Arc::new(image))));
         let founded_by = |founder| Hello { founder: Some(Uuid::from_u128(founder)), ..hello(2, 1, Some("here")) };
         assert_eq!(refusal(&peers, &founded_by(1)), None);
-        assert!(refusal(&peers, &founded_by(2)).unwrap().contains("founded"), "another cluster with the same id");
+        assert!(refusal(&peers, &founded_by(2)).unwrap().contains("separately"), "another cluster with the same id");
 
         let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 1 };
         let image = MetadataImage::from_records(&[Record::FeatureLevel(level)], 1, 1);

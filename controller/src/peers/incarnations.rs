@@ -69,7 +69,7 @@ impl Peers {
             let listener = registered.end_points.first();
             let place = listener.map_or_else(String::new, |it| format!(" at {}:{}", it.host, it.port));
             format!(
-                "another process runs as broker {}{place}. Stop it, or give this one another node.id",
+                "another process is running as broker {}{place}. Stop it, or give this node a different node.id",
                 registered.id
             )
         })

@@ -62,7 +62,7 @@ impl Lasting {
 
 /// An unused connection to `node`, or the next one that becomes ready. Cancel-safe.
 pub(crate) async fn open(peers: &Arc<Peers>, node: NodeId, time: Duration) -> Result<Link, LinkError> {
-    timeout(time, next_ready(peers, node)).await.unwrap_or_else(|_| Err(LinkError::NotSent("no answer in time".into())))
+    timeout(time, next_ready(peers, node)).await.unwrap_or_else(|_| Err(LinkError::NotSent("timed out".into())))
 }
 
 /// As [`Link::call`], and gives the connection back with the answer. Cancel-safe.

@@ -40,7 +40,7 @@ pub(crate) enum LinkError {
     #[error("{0}")]
     NotSent(String),
     /// The other node may have acted on it.
-    #[error("the connection broke: {0}")]
+    #[error("the connection failed: {0}")]
     Broken(io::Error),
 }
 
@@ -63,7 +63,10 @@ pub(crate) fn check_disk(meant: NodeId, welcome: &Welcome) -> Result<(), LinkErr
     if meant.directory_id.is_nil() || meant.directory_id == welcome.node.directory_id {
         return Ok(());
     }
-    Err(LinkError::NotSent(format!("node {} has another disk than the member of the quorum", meant.id)))
+    Err(LinkError::NotSent(format!(
+        "node {} has a different disk (directory.id) than the quorum member with that id",
+        meant.id
+    )))
 }
 
 impl Link {
@@ -71,7 +74,7 @@ impl Link {
     pub(crate) async fn reach(peers: &Arc<Peers>, to: NodeId) -> Result<Self, LinkError> {
         if peers.addresses_of(to.id).is_empty() {
             let reversed = timeout(peers.connector.setup.timeout, peers.reversed.take(peers, to)).await;
-            return reversed.map_err(|_| LinkError::NotSent(format!("node {} is not connected to this one", to.id)));
+            return reversed.map_err(|_| LinkError::NotSent(format!("node {} is not connected to this node", to.id)));
         }
         or_else(Self::open(peers, to), async { peers.reversed.newest(peers, to) }).await
     }
@@ -81,7 +84,7 @@ impl Link {
         let mut addresses = peers.addresses_of(to.id).into_iter();
         let (first, second) = (addresses.next(), addresses.next());
         let at = async |address: Option<VoterAddress>| {
-            let address = address.ok_or_else(|| LinkError::NotSent("it has no listener for controllers".to_owned()))?;
+            let address = address.ok_or_else(|| LinkError::NotSent("it has no controller listener".to_owned()))?;
             let link = Self::greet(peers, &address.host, address.port, to.id).await?;
             check_disk(to, &link.welcome)?;
             Ok(link)
@@ -106,14 +109,14 @@ impl Link {
                 {
                     // The next greeting names a later start. Until it gets through, no refusal may end this node.
                     peers.refusals.withdraw(&format!("{host}:{port}"));
-                    return Err(not_sent(format!("the node at {host}:{port} has yet to hear that this disk is new")));
+                    return Err(not_sent(format!("the node at {host}:{port} does not know yet that this disk is new")));
                 }
                 peers.refusals.note(&format!("{host}:{port}"), &reason);
                 return Err(not_sent(format!("the node at {host}:{port} refuses this node: {reason}")));
             }
         };
         if let Some(reason) = peers.objection(&welcome) {
-            return Err(not_sent(format!("the node at {host}:{port} is a stranger: {reason}")));
+            return Err(not_sent(format!("the node at {host}:{port} is not compatible with this node: {reason}")));
         }
         let heard = peers.starts.heard(welcome.node, welcome.start).await;
         heard.map_err(|older| not_sent(format!("the node at {host}:{port} is refused: {older}")))?;

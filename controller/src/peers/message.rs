@@ -340,7 +340,7 @@ fn put_outcome(out: &mut BytesMut, outcome: &Result<Submitted, SubmitError>) {
                     put_bytes(out, &encoded);
                 }
                 Err(error) => {
-                    tracing::error!("An answer of the active controller cannot be sent: {error}");
+                    tracing::error!("The active controller cannot send a response: {error}");
                     out.put_u8(3);
                 }
             }

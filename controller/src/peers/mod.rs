@@ -54,8 +54,8 @@ use crate::{
     timers::Timers,
 };
 
-const HOW_TO_JOIN: &str =
-    "To join another cluster, a node needs new log.dirs. Keep its present ones: they may hold the only copy of records";
+const HOW_TO_JOIN: &str = "To join another cluster, a node needs new log.dirs. Keep its current log dirs: they may \
+    contain the only copy of some records";
 
 /// What this node knows of itself and of the others; shared by all connections.
 #[derive(Debug)]
@@ -221,8 +221,8 @@ impl Peers {
         let (ours, theirs) = (self.founder()?, founder?);
         (ours != theirs).then(|| {
             format!(
-                "nodes {other} and {me} belong to two clusters with the same id: two nodes have founded them, or one was \
-                 recovered without the other node. {HOW_TO_JOIN}"
+                "nodes {other} and {me} belong to two different clusters with the same id: the clusters were created \
+                 separately, or one was recovered without the other node. {HOW_TO_JOIN}"
             )
         })
     }

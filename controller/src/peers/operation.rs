@@ -78,7 +78,7 @@ macro_rules! requests {
                     return Ok(Operation::$name { version, request $(, $principal)? });
                 }
             )*
-            get_own(key, &mut body).ok_or_else(|| CodecError(format!("no operation with key {key} can be read here")))
+            get_own(key, &mut body).ok_or_else(|| CodecError(format!("cannot decode an operation with key {key}")))
         }
 
         /// The key and the version of each response as it travels.
@@ -106,7 +106,8 @@ macro_rules! requests {
                     return get_response(key, &mut body).map(Response::$name);
                 }
             )*
-            get_own_response(key, &mut body).ok_or_else(|| CodecError(format!("no answer with key {key} can be read here")))
+            get_own_response(key, &mut body).ok_or_else(|| CodecError(format!("cannot decode a response with key \
+                {key}")))
         }
     };
 }

@@ -41,7 +41,7 @@ impl Pool {
         let opening =
             async { if let Some(link) = self.take(to) { Ok(link) } else { Link::reach(&self.peers, to).await } };
         let opened = tokio::time::timeout(timeout, opening).await;
-        let mut link = opened.map_err(|_| LinkError::NotSent("no answer in time".to_owned()))??;
+        let mut link = opened.map_err(|_| LinkError::NotSent("timed out".to_owned()))??;
         let answer = link.call(request().borrow(), timeout).await?;
         let mut idle = self.idle.lock();
         let links = idle.entry(to).or_default();

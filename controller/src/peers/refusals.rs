@@ -25,12 +25,12 @@ impl Refusals {
 
     /// The controller at `address` refuses this node.
     pub(crate) fn note(&self, address: &str, reason: &str) {
-        self.set(address, format!("{reason} (says the controller at {address})"));
+        self.set(address, format!("{reason} (reported by the controller at {address})"));
     }
 
     /// TLS or SASL with the controller at `address` has failed.
     pub(crate) fn note_failed_authentication(&self, address: &str, reason: &str) {
-        self.set(address, format!("{reason} (with the controller at {address})"));
+        self.set(address, format!("{reason} (while connecting to the controller at {address})"));
     }
 
     /// This node finds the reason itself.
@@ -99,7 +99,7 @@ mod tests {
             sleep(PATIENCE / 2).await;
             refusals.note("b:1", "last");
         });
-        assert_eq!(lasting.unwrap(), "last (says the controller at b:1)");
+        assert_eq!(lasting.unwrap(), "last (reported by the controller at b:1)");
         refusals.withdraw("b:1");
         assert!(timeout(PATIENCE * 3, refusals.lasting()).await.is_err());
     }

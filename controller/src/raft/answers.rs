@@ -124,7 +124,7 @@ impl Answering for Answers {
         // A node may have begun to catch up since its start, and this request may make it a voter.
         node.raft.runtime_config().elect(node.may_lead());
         if node.catching_up.is_on() && matches!(request, Request::Vote { .. } | Request::PreVote { .. }) {
-            return Answer::Refused("it has yet to receive what was committed".to_owned());
+            return Answer::Refused("it has not received all committed metadata yet".to_owned());
         }
 
         match request {
@@ -205,7 +205,7 @@ impl Answering for Answers {
                 Answer::Quorum(quorum)
             }
             Request::ChangeVoter(request) => node.change_voter(&request).await,
-            Request::Reverse => refused("it is no question"),
+            Request::Reverse => refused("the message is not a request"),
             Request::Move(_) => refused("it is starting"),
             Request::Choice => Answer::Move(encode_all(&self.published.image().records()).into()),
         }
@@ -236,15 +236,16 @@ fn unreadable<'a>(
 
 /// The refusal of a leader that lacks entries which are committed here. This log may be their last copy, so it stays as it is.
 fn contradicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>) -> Option<Answer> {
-    const REASON: &str = "it has committed metadata that the active controller lacks";
+    const REASON: &str = "it has committed metadata that the active controller does not have";
     if !node.peers.history.is_lacked_by(leader.term, ids) {
         return None;
     }
     if node.peers.is_news(leader.node.id, REASON) {
         tracing::error!(
-            "This node does not follow controller {}: {REASON}. An older copy of a disk has probably voted. If a majority of the \
-             controllers runs without this node, run \"milena storage recover --join\" here. Otherwise see \"Backups and copies \
-             of a disk\" in docs/recovery.md",
+            "This node does not follow controller {}: {REASON}. A controller with an outdated copy of its disk \
+             probably voted in the election. If a majority of the controllers is running without this node, run \
+             \"milena storage recover --join\" on this node. Otherwise see \"Backups and copies of a disk\" in \
+             docs/recovery.md",
             leader.node.id
         );
     }
@@ -264,7 +265,7 @@ async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) 
     let snapshot = match Snapshot::decode(last, file) {
         Ok(snapshot) if last.term <= vote.term => snapshot,
         Ok(_) => return refused("the snapshot is newer than the leader that sends it"),
-        Err(position) => return refused(format!("the snapshot is damaged at byte {position}")),
+        Err(position) => return refused(format!("the snapshot is corrupt at byte {position}")),
     };
     let membership = match decode_membership(&snapshot.membership) {
         Ok(membership) => membership,

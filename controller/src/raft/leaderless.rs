@@ -101,7 +101,8 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
         match place(peers.me, node.log.last_term(), answers.iter().flatten().flatten()) {
             Some(Place::Taken) if was_voter || node.has_vote() => {
                 tracing::warn!(
-                    "Another disk has taken this node's place in the metadata quorum, perhaps while this one was not mounted"
+                    "Another disk has replaced this node's disk in the metadata quorum, perhaps while this disk was \
+                     not mounted. Its metadata log is outdated: run \"milena storage recover --join\""
                 );
                 peers.starts.give_up();
                 return std::future::pending().await;
@@ -127,7 +128,11 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
             continue;
         }
         if let Some(leader) = leader {
-            tracing::warn!("This node gets no metadata from the active controller {}", peers.name(leader.id));
+            tracing::warn!(
+                "This node is not receiving metadata from the active controller {}. Check the network and this node's \
+                 disk",
+                peers.name(leader.id)
+            );
         } else {
             tracing::warn!("{}", complaint(voters.len(), &silent));
         }
@@ -139,7 +144,7 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
 async fn ask(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, String> {
     let silent = |error: String| format!("{} ({error})", peers.name(voter.id));
     let opened = timeout(ASK_TIMEOUT, Link::open(peers, voter)).await;
-    let mut link = opened.map_err(|_| silent("no answer in time".to_owned()))?.map_err(|it| silent(it.to_string()))?;
+    let mut link = opened.map_err(|_| silent("timed out".to_owned()))?.map_err(|it| silent(it.to_string()))?;
     Ok(match link.call(&Request::DescribeQuorum, ASK_TIMEOUT).await {
         Ok(Answer::Quorum(quorum)) if quorum.leader.is_some_and(|leader| leader.id == voter.id) => Some(quorum),
         _ => None,
@@ -174,7 +179,8 @@ fn complaint(voters: usize, silent: &[String]) -> String {
     let majority = voters / 2 + 1;
     let missing = if silent.is_empty() { "none".to_owned() } else { silent.join(", ") };
     format!(
-        "The metadata quorum has no leader, and nothing can be changed. Of its {voters} controllers {majority} must run; not reached: {missing}"
+        "The metadata quorum has no leader, so the metadata cannot be changed. {majority} of its {voters} controllers \
+         must be running; unreachable: {missing}"
     )
 }
 
@@ -214,8 +220,8 @@ mod tests {
     fn a_complaint_names_a_majority_and_the_missing() {
         let silent = ["2@b:9093 (refused)".to_owned(), "3@c:9093 (refused)".to_owned()];
         let said = complaint(3, &silent);
-        assert!(said.contains("3 controllers 2 must run"), "{said}");
-        assert!(said.ends_with("not reached: 2@b:9093 (refused), 3@c:9093 (refused)"), "{said}");
-        assert!(complaint(2, &[]).ends_with("2 controllers 2 must run; not reached: none"));
+        assert!(said.contains("2 of its 3 controllers must be running"), "{said}");
+        assert!(said.ends_with("unreachable: 2@b:9093 (refused), 3@c:9093 (refused)"), "{said}");
+        assert!(complaint(2, &[]).ends_with("2 of its 2 controllers must be running; unreachable: none"));
     }
 }

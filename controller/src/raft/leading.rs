@@ -55,7 +55,10 @@ impl RaftNode {
             }
 
             if pending.is_some() && write.1.elapsed() >= self.peers.timers.lease * 2 {
-                tracing::warn!("The disk of the metadata log has not answered for {:.0?}", write.1.elapsed());
+                tracing::warn!(
+                    "The disk of the metadata log has not responded for {:.0?}. Check the disk",
+                    write.1.elapsed()
+                );
                 self.hand_over().await;
                 write.1 = Instant::now();
             } else if !self.peers.profile.is_controller {
@@ -77,7 +80,11 @@ impl RaftNode {
             }
 
             if self.may_have_callers(session / 8).await && self.watch().led_term() == term && self.hand_over().await {
-                tracing::warn!("No node has reached this controller's port for {:.0?}: another one leads", session / 2);
+                tracing::warn!(
+                    "No node has reached this controller's port for {:.0?}, so it hands the quorum leadership to \
+                     another controller. Check the network",
+                    session / 2
+                );
                 // The brokers' machines may be down, which looks the same. Then the lead must not go round and round.
                 sleep(RESIGN_AGAIN).await;
             }
@@ -144,7 +151,7 @@ impl RaftNode {
         };
         // Without it the others elect a leader as after a crash.
         if timeout(self.peers.timers.election, leaving).await.is_err() {
-            tracing::warn!("Node {} did not take over the metadata quorum in time", next.id);
+            tracing::warn!("Node {} did not take over the leadership of the metadata quorum in time", next.id);
         }
         true
     }

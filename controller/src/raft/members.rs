@@ -47,11 +47,14 @@ impl RaftNode {
         match (role, is_named && !is_early) {
             (Role::Voter, true) | (Role::Observer, false) => {}
             (Role::Voter, false) => {
-                return Answer::Refused(format!("controller.quorum.voters does not name node {} here", newcomer.id));
+                return Answer::Refused(format!(
+                    "controller.quorum.voters of the active controller does not list node {}",
+                    newcomer.id
+                ));
             }
             (Role::Observer, true) => {
                 return Answer::Refused(format!(
-                    "controller.quorum.voters names node {} here, which is no controller",
+                    "controller.quorum.voters of the active controller lists node {}, which is not a controller",
                     newcomer.id
                 ));
             }
@@ -62,13 +65,13 @@ impl RaftNode {
         }
 
         let taken_in = if role == Role::Voter && members.voters.iter().any(|voter| voter.id == newcomer.id) {
-            tracing::info!("Taking node {} into the metadata quorum", newcomer.id);
+            tracing::info!("Adding node {} to the metadata quorum", newcomer.id);
             self.replace_voter(newcomer).await
         } else if members.observers.contains(&newcomer) {
             // As in Kafka, a controller that starts is registered again.
             self.note_unregistered(newcomer.id, false).await
         } else {
-            tracing::info!("Node {} observes the metadata quorum", newcomer.id);
+            tracing::info!("Node {} joins the metadata quorum as an observer", newcomer.id);
             self.admitted.lock().insert(newcomer.id, newcomer);
             // The lock is fair, so all newcomers that wait for it join this change.
             drop(one_at_a_time);
@@ -101,7 +104,7 @@ impl RaftNode {
         if is_member.await.unwrap_or(false) {
             Ok(())
         } else {
-            Err("the change of the members was not completed".to_owned())
+            Err("the change of the quorum members was not completed".to_owned())
         }
     }
 
@@ -181,7 +184,7 @@ impl RaftNode {
             return Err(format!("another node with node.id {} is running", newcomer.id));
         }
         if !living.contains(&newcomer) {
-            return Err(format!("node {} does not answer", newcomer.id));
+            return Err(format!("node {} is not responding", newcomer.id));
         }
 
         let before = self.members().0.voters;

@@ -91,10 +91,10 @@ openraft::declare_raft_types!(
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProposeError {
     /// Nothing was written.
-    #[error("this node does not lead the quorum in term {term}")]
+    #[error("this node is not the quorum leader in term {term}")]
     NotLeader { term: u64 },
     /// Written, then replaced or lost from sight: it may become true or not.
-    #[error("the outcome of the entry is unknown")]
+    #[error("it is unknown whether the change was committed")]
     Unknown,
     /// Raft has stopped.
     #[error("{0}")]
@@ -203,8 +203,8 @@ impl RaftNode {
     /// The leader of `term` has appended to this log and said what is committed.
     pub(crate) fn catch_up(&self, term: u64, committed: Option<LogId>) {
         if self.catching_up.heard(term, committed, self.log.last_index()) {
-            let vote = if self.has_vote() { ", and votes from now on" } else { "" };
-            tracing::info!("This node has the metadata that was committed without it{vote}");
+            let vote = if self.has_vote() { ", and can now vote" } else { "" };
+            tracing::info!("This node has caught up with the committed metadata{vote}");
             self.raft.runtime_config().elect(true);
         }
     }
@@ -350,7 +350,7 @@ impl RaftNode {
     /// Stops Raft and closes the log in order.
     pub(crate) async fn shutdown(&self) -> io::Result<()> {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::error!("Raft did not stop in order: {error}");
+            tracing::error!("Raft did not shut down cleanly: {error}");
         }
         self.log.close().await
     }

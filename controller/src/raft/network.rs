@@ -87,11 +87,11 @@ impl Peer {
         let link = lasting::open(&self.peers, self.node, timeout).await?;
         if self.peers.history.differs(link.log_end.as_ref()) {
             // The broker opens another connection, and hears the reason.
-            Err(LinkError::NotSent("its metadata log does not fit this one".to_owned()))
+            Err(LinkError::NotSent("its metadata log conflicts with this node's".to_owned()))
         } else if link.welcome.member == Some(self.node) {
             Ok(link)
         } else {
-            Err(LinkError::NotSent("it does not take part as this member of the quorum".to_owned()))
+            Err(LinkError::NotSent("it is not the expected member of the quorum".to_owned()))
         }
     }
 
@@ -137,7 +137,7 @@ impl Peer {
             while !self.connect().await {
                 sleep(TRY_AGAIN).await;
             }
-            return Err(self.unreachable("it has returned, and gets the newest snapshot"));
+            return Err(self.unreachable("it has reconnected, and will receive the newest snapshot"));
         }
 
         let peers = Arc::clone(&self.peers);
@@ -149,7 +149,7 @@ impl Peer {
         if let Err(error) = &answer
             && self.peers.is_news(self.node.id, "snapshot")
         {
-            tracing::warn!("A snapshot of the metadata with {bytes} bytes did not arrive, and is sent again: {error}");
+            tracing::warn!("Failed to send a metadata snapshot of {bytes} bytes. The controller will retry: {error}");
         }
         answer
     }
@@ -159,7 +159,7 @@ impl Peer {
     }
 
     fn nonsense(&self) -> Unreachable<TypeConfig> {
-        self.unreachable("it answered something else")
+        self.unreachable("it sent an unexpected response")
     }
 
     async fn ask_for_vote(
@@ -213,7 +213,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let patience = if entries.is_empty() { option.hard_ttl() } else { self.silence_for(bytes) };
         let (heartbeat, sent) = (entries.is_empty().then_some((vote, previous, committed)), Instant::now());
         if heartbeat.is_some_and(|heartbeat| self.has_heard(heartbeat)) {
-            return Err(self.unreachable("it has just had this heartbeat").into());
+            return Err(self.unreachable("it has just received this heartbeat").into());
         }
 
         let peers = Arc::clone(&self.peers);
@@ -288,7 +288,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         match self.call(message, option.soft_ttl()).await? {
             Answer::TransferLeader { accepted: true } => Ok(Ok(())),
             // The leader asks again, or waits for an election as without it.
-            Answer::TransferLeader { accepted: false } => Err(self.unreachable("it does not take over").into()),
+            Answer::TransferLeader { accepted: false } => {
+                Err(self.unreachable("it did not accept the leadership").into())
+            }
             _ => Err(self.nonsense().into()),
         }
     }

@@ -30,7 +30,7 @@ impl RaftNode {
     /// Marks the observer with this id, if there is one. Fails while the members change for another reason.
     pub(crate) async fn unregister(&self, node_id: i32) -> Result<(), String> {
         let one_at_a_time = self.admitting.try_lock().ok().filter(|_| !self.members().1);
-        let _one_at_a_time = one_at_a_time.ok_or("another change of the members is under way")?;
+        let _one_at_a_time = one_at_a_time.ok_or("another change of the quorum members is in progress")?;
         self.note_unregistered(node_id, true).await
     }
 

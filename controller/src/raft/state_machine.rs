@@ -95,7 +95,9 @@ impl SnapshotStore {
         });
         match received.await {
             Err(error) if is_full(&error) => {
-                tracing::warn!("No room for the leader's snapshot of the metadata; it is sent again: {error}");
+                tracing::warn!(
+                    "Not enough disk space for the leader's metadata snapshot. The leader will send it again: {error}"
+                );
                 false
             }
             // A disk that fails otherwise is Raft's to notice.
@@ -273,7 +275,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         {
             // Nothing is lost: the log still has these entries.
             Err(error) if is_full(&error) => {
-                tracing::warn!("No room for a snapshot of the metadata; it is tried again later: {error}");
+                tracing::warn!("Not enough disk space for a metadata snapshot. The node will retry later: {error}");
                 return Ok(nothing);
             }
             written => written?,

@@ -82,7 +82,7 @@ async fn replace_dead_leader(node: &RaftNode, peers: &Arc<Peers>, departed: &mut
         // Another voter may have got this one's vote meanwhile.
         if watch.voted_for() == leader {
             tracing::info!(
-                "The process of controller {id}, which led the metadata quorum, has ended: standing for election"
+                "The process of controller {id}, the leader of the metadata quorum, has stopped: starting an election"
             );
             // An error says that Raft has stopped.
             let _ = node.stand_as_successor().await;

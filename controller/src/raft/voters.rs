@@ -131,7 +131,9 @@ impl RaftNode {
         let changed = self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await;
         changed.map_err(|error| error.to_string())?;
         learn_addresses(&self.peers, self.raft.server_metrics().borrow_watched().membership_config.membership());
-        tracing::info!("The metadata log names the voters of the quorum from now on, and {KRAFT_VERSION} is {DYNAMIC}");
+        tracing::info!(
+            "The metadata quorum is now dynamic: the metadata log lists its voters, and {KRAFT_VERSION} is {DYNAMIC}"
+        );
         Ok(())
     }
 

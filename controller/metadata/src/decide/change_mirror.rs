@@ -98,7 +98,8 @@ fn change(context: &Context<'_>, draft: &mut Draft, request: ChangeMirror) -> Re
     match change {
         MirrorChange::Create { config, source_cluster_id } => {
             if config != mirror.config || source_cluster_id != mirror.source_cluster_id {
-                let message = format!("The mirror '{name}' exists with another config. Change it with --alter.");
+                let message =
+                    format!("The mirror '{name}' already exists with a different config. Change it with --alter.");
                 return Err(ApiError::new(ResponseError::DuplicateResource, message));
             }
         }
@@ -123,7 +124,7 @@ fn change(context: &Context<'_>, draft: &mut Draft, request: ChangeMirror) -> Re
 fn create(draft: &mut Draft, mirror: Mirror) -> Result<(), ApiError> {
     if validate_topic_name(&mirror.name).is_err() {
         return Err(ApiError::invalid_request(format!(
-            "'{}' is no valid name of a mirror. Use 1 to 249 ASCII letters, digits, '.', '_' and '-'.",
+            "'{}' is not a valid mirror name. Use 1 to 249 ASCII letters, digits, '.', '_' and '-'.",
             shown(&mirror.name).escape_debug()
         )));
     }
@@ -133,8 +134,9 @@ fn create(draft: &mut Draft, mirror: Mirror) -> Result<(), ApiError> {
     }
     if draft.image.cluster.as_ref().is_some_and(|cluster| cluster.cluster_id == *source) {
         return Err(ApiError::invalid_request(format!(
-            "The source has the id of this cluster, {source}. Check bootstrap.servers. If it is another cluster, one of the two must \
-             begin with another id: all containers without CLUSTER_ID get the same one."
+            "The source has the same cluster id as this cluster, {source}. Check bootstrap.servers. If it really is \
+             another cluster, one of the two must be created with a different id: all containers without CLUSTER_ID \
+             get the same id."
         )));
     }
     check_size(&mirror.config)?;
@@ -145,7 +147,8 @@ fn create(draft: &mut Draft, mirror: Mirror) -> Result<(), ApiError> {
 fn alter(draft: &mut Draft, mirror: &Mirror, config: MirrorConfig, source_cluster_id: &str) -> Result<(), ApiError> {
     if *mirror.source_cluster_id != *source_cluster_id {
         let message = format!(
-            "The mirror '{}' follows the cluster {}, and the new config leads to the cluster {}. Check bootstrap.servers.",
+            "The mirror '{}' follows the cluster {}, but the new config points to the cluster {}. Check \
+             bootstrap.servers.",
             mirror.name,
             mirror.source_cluster_id,
             shown(source_cluster_id)
@@ -186,8 +189,10 @@ fn add_rules(draft: &mut Draft, mirror: &Mirror, added: &[Rule]) -> Result<(), A
     let mut rules: Vec<Rule> = newest_first.filter(|rule| seen.insert(Arc::clone(&rule.pattern))).cloned().collect();
     rules.reverse();
     if rules.iter().map(|rule| rule.pattern.len()).sum::<usize>() > RULES_BYTES_MAX {
-        let message =
-            format!("The patterns of a mirror may have {RULES_BYTES_MAX} bytes in all. Repeat one that it has.");
+        let message = format!(
+            "The patterns of a mirror are limited to {RULES_BYTES_MAX} bytes in total. Reuse one of its existing \
+             patterns."
+        );
         return Err(ApiError::new(ResponseError::PolicyViolation, message));
     }
     draft.set(Mirror { rules, ..mirror.clone() });

@@ -26,7 +26,8 @@ pub(super) fn check_security_records(image: &MetadataImage) -> Result<(), ApiErr
     let older = of_milena(image).find(|broker| !broker.has_feature(SECURITY_RECORDS));
     let Some(broker) = older else { return Ok(()) };
     let message = format!(
-        "Broker {} runs a release without ACLs, credentials and quotas. Upgrade it, or unregister it if it is gone.",
+        "Broker {} runs a release that does not support ACLs, credentials and quotas. Upgrade it, or unregister it if \
+         it no longer exists.",
         broker.id
     );
     Err(ApiError::new(ResponseError::UnsupportedVersion, message))

@@ -12,19 +12,21 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .doc("What happens to old segments: \"delete\" removes them by age and size, \"compact\" keeps the last record of each key, and both can be combined. An empty list keeps everything."),
     ConfigDef::new("compression.gzip.level", ConfigType::Int, Some("-1"))
         .valid(Validator::Custom(gzip_level))
-        .doc("Level for compression.type=gzip: 1 is the fastest, 9 the smallest, and -1 is the library's own choice."),
+        .doc("Level for compression.type=gzip: 1 is the fastest, 9 the smallest, and -1 is the library's default."),
     ConfigDef::new("compression.lz4.level", ConfigType::Int, Some("9"))
         .valid(Validator::Between(1, 17))
         .doc("Level for compression.type=lz4, from 1 (fastest) to 17 (smallest)."),
     ConfigDef::new("compression.type", ConfigType::String, Some("producer"))
         .valid(Validator::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]))
-        .doc("Codec in which batches are stored. \"producer\" keeps the one that the producer chose, \"uncompressed\" removes it, and any other value compresses anew where the producer's differs."),
+        .doc("Codec in which batches are stored. \"producer\" keeps the producer's codec, \"uncompressed\" stores \
+            batches without compression, and any other value recompresses batches that use a different codec."),
     ConfigDef::new("compression.zstd.level", ConfigType::Int, Some("3"))
         .valid(Validator::Between(-131_072, 22))
         .doc("Level for compression.type=zstd. Higher levels take more time and less space; negative ones are the fastest."),
     ConfigDef::new("delete.retention.ms", ConfigType::Long, Some("86400000"))
         .valid(Validator::AtLeast(0))
-        .doc("Time in milliseconds for which compaction keeps the marks of deleted keys. A consumer that reads from the beginning must get past them in this time to see every deletion."),
+        .doc("Time in milliseconds for which compaction keeps tombstones. A consumer that reads from the beginning \
+            must get past them in this time to see every deletion."),
     ConfigDef::new("errors.deadletterqueue.group.enable", ConfigType::Boolean, Some("false"))
         .doc("Whether share groups may use this topic as their dead-letter topic."),
     ConfigDef::new("file.delete.delay.ms", ConfigType::Long, Some("60000"))
@@ -32,40 +34,48 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .doc("Time in milliseconds between the deletion of a segment and the removal of its files, so that consumers can finish reading. On a full disk they are removed at once."),
     ConfigDef::new("flush.messages", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(1))
-        .doc("Number of records after which the log is written to stable storage. With 1 every acknowledged record survives a power cut; writes that come together share one sync."),
+        .doc("Number of records after which the log is flushed to disk. With 1, every acknowledged record survives a \
+            power failure; concurrent writes share one sync."),
     ConfigDef::new("flush.ms", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(0))
         .doc("Longest time in milliseconds for which a record may stay in memory only before the log is written to stable storage."),
     ConfigDef::new("follower.replication.throttled.replicas", ConfigType::List, Some(""))
         .valid(Validator::Custom(throttled_replicas))
-        .doc("Replicas whose copying is slowed down on the followers, as partition:broker pairs, or \"*\" for all. The broker config follower.replication.throttled.rate sets the rate."),
+        .doc("Replicas whose replication is throttled on the followers, as partition:broker pairs, or \"*\" for all. \
+            The broker config follower.replication.throttled.rate sets the rate."),
     ConfigDef::new("index.interval.bytes", ConfigType::Int, Some("4096"))
         .valid(Validator::AtLeast(0))
         .doc("Bytes of records between two entries of a segment's offset index. A smaller value finds an offset sooner and makes the index larger."),
     ConfigDef::new("leader.replication.throttled.replicas", ConfigType::List, Some(""))
         .valid(Validator::Custom(throttled_replicas))
-        .doc("Replicas whose copying is slowed down on the leaders, as partition:broker pairs, or \"*\" for all. The broker config leader.replication.throttled.rate sets the rate."),
+        .doc("Replicas whose replication is throttled on the leaders, as partition:broker pairs, or \"*\" for all. The \
+            broker config leader.replication.throttled.rate sets the rate."),
     ConfigDef::new("local.retention.bytes", ConfigType::Long, Some("-2"))
         .valid(Validator::AtLeast(-2))
-        .doc("Most bytes of a partition that stay on local disks when the rest lies in remote storage; -2 means the value of retention.bytes."),
+        .doc("Maximum bytes of a partition that stay on local disks when the rest is in remote storage; -2 means the \
+            value of retention.bytes."),
     ConfigDef::new("local.retention.ms", ConfigType::Long, Some("-2"))
         .valid(Validator::AtLeast(-2))
-        .doc("Time in milliseconds for which records stay on local disks when they also lie in remote storage; -2 means the value of retention.ms."),
+        .doc("Time in milliseconds for which records stay on local disks when they are also in remote storage; -2 \
+            means the value of retention.ms."),
     ConfigDef::new("max.compaction.lag.ms", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(1))
         .doc("Longest time in milliseconds for which a record can wait before the log becomes due for compaction."),
     ConfigDef::new("max.decompressed.message.bytes", ConfigType::Int, Some("2147483639"))
         .valid(Validator::Between(1, 2_147_483_639))
-        .doc("Largest single record in a compressed batch, in bytes after decompression. Larger ones are refused. A stored one that is larger stops compaction, and fails searches by timestamp that reach it."),
+        .doc("Largest single record in a compressed batch, in bytes after decompression. Larger records are rejected. \
+            A larger record that is already stored stops compaction, and fails searches by timestamp that reach it."),
     ConfigDef::new("max.message.bytes", ConfigType::Int, Some("1048588"))
         .valid(Validator::AtLeast(0))
-        .doc("Largest batch of records in bytes, as compressed by the producer. Larger ones are refused."),
+        .doc("Largest batch of records in bytes, as compressed by the producer. Larger batches are rejected."),
     ConfigDef::new("message.timestamp.after.max.ms", ConfigType::Long, Some("3600000"))
         .valid(Validator::AtLeast(0))
-        .doc("How far in milliseconds the timestamp of a new record may lie in the future. Later ones are refused."),
+        .doc("How far in milliseconds the timestamp of a new record may be in the future. Records with later \
+            timestamps are rejected."),
     ConfigDef::new("message.timestamp.before.max.ms", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(0))
-        .doc("How far in milliseconds the timestamp of a new record may lie in the past. Earlier ones are refused."),
+        .doc("How far in milliseconds the timestamp of a new record may be in the past. Records with earlier \
+            timestamps are rejected."),
     ConfigDef::new("message.timestamp.type", ConfigType::String, Some("CreateTime"))
         .valid(Validator::OneOf(&["CreateTime", "LogAppendTime"]))
         .doc("Which time a record carries: \"CreateTime\" is the producer's, \"LogAppendTime\" is that of its arrival."),
@@ -77,7 +87,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .doc("Shortest time in milliseconds for which a record stays as it was written before compaction may remove it."),
     ConfigDef::new("min.insync.replicas", ConfigType::Int, Some("1"))
         .valid(Validator::AtLeast(1))
-        .doc("Number of in-sync replicas without which a write with acks=all is refused, the leader included. A topic with fewer replicas needs all of them."),
+        .doc("Minimum number of in-sync replicas, including the leader, for a write with acks=all to be accepted. A \
+            topic with fewer replicas needs all of them."),
     ConfigDef::new("preallocate", ConfigType::Boolean, Some("false"))
         .doc("Whether new segments take their whole size on disk at once. Segments of this broker always grow with their data, so it has no effect."),
     ConfigDef::new("remote.copy.lag.bytes", ConfigType::Long, Some("-1"))
@@ -87,16 +98,19 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .valid(Validator::AtLeast(-1))
         .doc("Age in milliseconds at which a closed segment is uploaded to remote storage; 0 uploads it at once, and -1 means the local retention time."),
     ConfigDef::new("remote.log.copy.disable", ConfigType::Boolean, Some("false"))
-        .doc("Whether copying to remote storage has ended for this topic while what lies there can still be read."),
+        .doc("Whether uploads to remote storage are disabled for this topic. Records that are already there can still \
+            be read."),
     ConfigDef::new("remote.log.delete.on.disable", ConfigType::Boolean, Some("false"))
-        .doc("Whether what lies in remote storage is deleted when remote.storage.enable is turned off."),
+        .doc("Whether the topic's data in remote storage is deleted when remote.storage.enable is turned off."),
     ConfigDef::new("remote.storage.enable", ConfigType::Boolean, Some("false"))
         .doc("Whether old segments of this topic move to remote storage. It needs remote.log.storage.system.enable on all nodes."),
     ConfigDef::new("retention.bytes", ConfigType::Long, Some("-1"))
-        .doc("Most bytes of each partition that are kept; older segments are deleted. -1 sets no limit. It counts only with the cleanup policy \"delete\"."),
+        .doc("Maximum bytes kept for each partition; older segments are deleted. -1 sets no limit. It applies only \
+            with the cleanup policy \"delete\"."),
     ConfigDef::new("retention.ms", ConfigType::Long, Some("604800000"))
         .valid(Validator::AtLeast(-1))
-        .doc("Time in milliseconds for which records are kept; -1 keeps them for ever. It counts only with the cleanup policy \"delete\", and a segment goes as a whole when its newest record is old enough."),
+        .doc("Time in milliseconds for which records are kept; -1 keeps them forever. It applies only with the cleanup \
+            policy \"delete\". A segment is deleted as a whole when its newest record is old enough."),
     ConfigDef::new("segment.bytes", ConfigType::Int, Some("1073741824"))
         .valid(Validator::AtLeast(1_048_576))
         .doc("Size in bytes at which a segment is closed and a new one begins. Only closed segments can be deleted or compacted."),
@@ -105,12 +119,14 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .doc("Largest offset index of a segment in bytes. A full index closes its segment."),
     ConfigDef::new("segment.jitter.ms", ConfigType::Long, Some("0"))
         .valid(Validator::AtLeast(0))
-        .doc("Random part in milliseconds by which segments may be closed earlier than segment.ms says, so that they do not all close at once."),
+        .doc("Maximum random time in milliseconds that is subtracted from segment.ms, so that segments do not all \
+            close at once."),
     ConfigDef::new("segment.ms", ConfigType::Long, Some("604800000"))
         .valid(Validator::AtLeast(1))
         .doc("Time in milliseconds after which a segment is closed even if it is not full. Only closed segments can be deleted or compacted."),
     ConfigDef::new("unclean.leader.election.enable", ConfigType::Boolean, Some("false"))
-        .doc("Whether a replica that lacks records may lead when no complete one is left. The partition is served again, and those records are lost."),];
+        .doc("Whether a replica that is missing records may become the leader when no complete replica is available. \
+            The partition is then available again, but those records are lost."),];
 
 const INTERNAL_SEGMENT_BYTES_DEF: ConfigDef = ConfigDef::new(INTERNAL_SEGMENT_BYTES, ConfigType::Int, None)
     .doc("Size in bytes at which a segment is closed, without the lower bound of segment.bytes. Meant for tests.");

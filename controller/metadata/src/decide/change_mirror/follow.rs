@@ -51,7 +51,7 @@ fn one(
         return Err("An internal topic cannot be mirrored.".to_owned());
     }
     if source.partitions < 1 {
-        return Err("The source names no partition of this topic.".to_owned());
+        return Err("The source reports no partitions for this topic.".to_owned());
     }
     let Some(topic) = draft.image.topics.by_name(&source.name).cloned() else {
         create(context, draft, mirror, source, rng)?;
@@ -71,7 +71,7 @@ fn one(
             }
             let is_ending = matches!(running.state, MirrorState::Ending | MirrorState::Forced);
             if is_ending && source.partitions > topic.partition_count() {
-                return Err("The source has added partitions after the cut-over. They are not copied.".to_owned());
+                return Err("The source has added partitions after the cutover. They are not copied.".to_owned());
             }
             if is_ending || running.state == MirrorState::Failed {
                 return Ok(());
@@ -87,7 +87,7 @@ fn one(
             return Ok(());
         }
         (None, None) => {
-            return Err("A topic with this name exists here. Exclude it from the mirror.".to_owned());
+            return Err("A topic with this name already exists in this cluster. Exclude it from the mirror.".to_owned());
         }
     }
 
@@ -166,12 +166,12 @@ fn join(
     Join { topic_id, offsets, stopped_at_ms, acls, divergence }: &Join,
 ) -> Result<(), String> {
     if topic.id != *topic_id {
-        return Err("The source has copied another topic with this name.".to_owned());
+        return Err("The source has copied a different topic with this name.".to_owned());
     }
     if offsets.len() != topic.partitions.len() || (divergence.is_none() && source.partitions < topic.partition_count())
     {
         let (here, copied) = (topic.partitions.len(), offsets.len().min(source.partitions as usize));
-        return Err(format!("The topic has {here} partition(s) here, and the source has copied {copied}."));
+        return Err(format!("The topic has {here} partition(s) in this cluster, but the source has copied {copied}."));
     }
     if divergence.is_some() {
         states::check_recoverable(context).map_err(reason)?;
@@ -180,7 +180,8 @@ fn join(
         let known_end = draft.image.mirrors.partition(topic.id, partition_id).stop_offset.unwrap_or(0);
         if *offset < known_end {
             return Err(format!(
-                "The source has copied partition {partition_id} up to offset {offset}, and it has reached {known_end} here."
+                "The source has copied partition {partition_id} only up to offset {offset}, but the partition has \
+                 reached offset {known_end} in this cluster."
             ));
         }
     }

@@ -64,7 +64,7 @@ pub(super) fn set(draft: &mut Draft, mirror: &str, topic_ids: &[Uuid], wanted: M
 /// The state after an operator's change. A step of a cut-over leaves a topic alone that is already past it.
 fn next(present: MirrorState, wanted: MirrorState) -> Result<MirrorState, &'static str> {
     match (present, wanted) {
-        (_, Stopped | Failed) => Err("stops or fails only by the reports of its leaders."),
+        (_, Stopped | Failed) => Err("can be marked as stopped or failed only by its partition leaders."),
         (Ending | Forced | Stopped, Mirroring | Paused) => Err("has been cut over, and that cannot be undone."),
         (Failed, Paused | Stopping | Ending) => Err("has failed. Use --resume, --recover, or --stop with --force."),
         (Paused, Stopping) => Err("is paused. Use --resume, or --stop with --force."),
@@ -115,13 +115,13 @@ pub(super) fn recover(
         let Some(name) = draft.image.topics.by_id(*topic_id).map(|topic| &topic.name) else { continue };
         if find(&draft.image, mirror, *topic_id).is_none_or(|(_, mirrored)| mirrored.state != Failed) {
             return Err(ApiError::invalid_request(format!(
-                "Topic '{name}' is no failed topic of the mirror '{mirror}'."
+                "Topic '{name}' is not a failed topic of the mirror '{mirror}'."
             )));
         }
         if draft.image.mirrors.has_stop_offset(*topic_id) {
             return Err(ApiError::invalid_request(format!(
-                "Topic '{name}' has failed during its cut-over, and may have records that the source lacks. Use --resume, or \
-                 --stop with --force."
+                "Topic '{name}' failed during its cutover, and may have records that the source does not have. Use \
+                 --resume, or --stop with --force."
             )));
         }
         draft.push(Record::RemoveTopic(RemoveTopicRecord { topic_id: *topic_id }));
