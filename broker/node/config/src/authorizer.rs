@@ -31,9 +31,11 @@ pub(super) fn read(
         return Ok(None);
     }
     if WITH_ZOOKEEPER.contains(&class) {
-        warnings.push(format!("{CLASS}={class} acts as {STANDARD}: ACLs in ZooKeeper are read only at an adoption"));
+        warnings.push(format!(
+            "{CLASS}={class} is treated as {STANDARD}: ACLs in ZooKeeper are read only when Milena adopts Kafka's data"
+        ));
     } else if class != STANDARD {
-        let reason = format!("an authorizer written in Java cannot run in this broker; it has {STANDARD}");
+        let reason = format!("a Java authorizer cannot run in this broker; use the built-in {STANDARD}");
         return Err(ConfigError::NotSupported { key: CLASS.to_owned(), value: class.to_owned(), reason });
     }
     // Semicolons separate the users, because the names of certificates contain commas.

@@ -60,20 +60,20 @@ impl LiveConfig {
         let (default, own) = (image.configs.default_broker(), image.configs.broker(self.node_id));
         for (key, value) in default.iter().chain(own) {
             if let Err(error) = read_alone(key, value) {
-                tracing::error!("the dynamic broker config {key} is ignored: {error}");
+                tracing::error!("The dynamic broker config {key} is ignored: {error}. Set it again, or delete it");
             }
         }
         let set = overlay(&self.static_config, &readable(default), &readable(own));
         match self.providers.resolve_dynamic(&set, &self.static_config) {
             Ok(resolved) => self.tls.reconfigure(&resolved),
-            Err(error) => tracing::error!("no listener takes the changed TLS configs: {error}"),
+            Err(error) => tracing::error!("The changed TLS configs were not applied to any listener: {error}"),
         }
         match read(&set) {
             Ok(settings) => {
                 self.settings.store(Arc::new(settings));
                 self.changes.send_replace(());
             }
-            Err(error) => tracing::error!("the broker configs stay as they were: {error}"),
+            Err(error) => tracing::error!("The changed broker configs were not applied: {error}"),
         }
     }
 }
@@ -357,9 +357,11 @@ fn validate<'a>(
         return check_whole(config, &before, &after);
     }
 
-    listed("Listeners cannot be changed while a broker runs; set these configs in its file and restart it", &|name| {
-        ["listeners", "listener.security.protocol.map"].contains(&name)
-    })?;
+    listed(
+        "Listeners cannot be changed while a broker is running; set these configs in its configuration file and \
+         restart it",
+        &|name| ["listeners", "listener.security.protocol.map"].contains(&name),
+    )?;
     // This node's file stands in for the broker's, but its log dirs are different ones.
     after.remove(CORDONED_LOG_DIRS);
     let (old, new) = check_rules(&before, &after)?;
@@ -543,7 +545,9 @@ fn check_listeners(
         Ok(())
     } else {
         Err(InvalidAlteration::InvalidRequest(
-            "Listeners cannot be changed while this broker runs: set them in its file and restart it".to_owned(),
+            "Listeners cannot be changed while this broker is running: set them in its configuration file and restart \
+             it"
+            .to_owned(),
         ))
     }
 }

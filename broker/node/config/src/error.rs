@@ -25,7 +25,7 @@ pub enum ConfigError {
         source: PropertiesError,
     },
     /// A line of the properties file may mean two things.
-    #[error("line {line} of {path} is not clear: {reason}")]
+    #[error("line {line} of {path} is ambiguous: {reason}")]
     Unclear {
         /// The file as it was named.
         path: PathBuf,
@@ -35,7 +35,7 @@ pub enum ConfigError {
         reason: &'static str,
     },
     /// The file has keys, and none that a broker knows: starting would mean defaults that nobody chose.
-    #[error("{path} holds no configuration of a broker (line {line} sets {key}): {cure}")]
+    #[error("{path} contains no broker configuration (line {line} sets {key}): {cure}")]
     NoBrokerKeys {
         /// The file as it was named.
         path: PathBuf,
@@ -48,7 +48,8 @@ pub enum ConfigError {
     },
     /// The file has no keys, and nothing else sets one.
     #[error(
-        "{0} is empty, and a broker without configuration would serve all interfaces: copy Kafka's config/server.properties into it, or name no file to serve this machine only"
+        "{0} is empty, and a broker without configuration would listen on all interfaces: copy Kafka's \
+         config/server.properties into it, or start without a file to listen on localhost only"
     )]
     EmptyFile(PathBuf),
     /// Another error, with the places of the keys that it names.

@@ -57,13 +57,13 @@ fn understand(path: &Path, bytes: &[u8]) -> Result<ConfigFile, ConfigError> {
     let (text, continued) = continue_lines(&text).map_err(|line| ConfigError::Unclear {
         path: path.to_path_buf(),
         line,
-        reason: "it ends in a backslash and a blank, and the next line may continue it or be a key of its own; remove \
-                 the blank to continue the line, or the backslash to end it",
+        reason: "it ends in a backslash and a space, so the next line could be its continuation or a separate key; \
+            remove the space to continue the line, or the backslash to end it",
     })?;
     for line in continued {
         file.warnings.push(format!(
-            "line {line} of {shown} ends in a backslash and a blank: line {next} is taken as its continuation, but Kafka \
-             takes it as a key of its own; remove the blank",
+            "line {line} of {shown} ends in a backslash and a space: line {next} is treated as its continuation, but \
+             Kafka treats it as a separate key; remove the space",
             next = line + 1
         ));
     }
@@ -98,8 +98,8 @@ impl ConfigFile {
             && *value != entry.value
         {
             self.warnings.push(format!(
-                "{key} is set in line {line} and again in line {again} of {path}, and only the last one counts, as in \
-                 Kafka; write one line, with commas between the values",
+                "{key} is set in line {line} and again in line {again} of {path}, and only the last value is used, as \
+                 in Kafka; write one line, with commas between the values",
                 key = entry.key,
                 again = entry.line,
                 path = self.path.display()
@@ -113,9 +113,9 @@ impl ConfigFile {
     fn set_if_clear(&mut self, entry: Entry) {
         let path = self.path.display();
         let (key, value, how) = match exported(&entry) {
-            Some((key, value)) => (key, value, format!("`{}` belongs to a shell", entry.key)),
+            Some((key, value)) => (key, value, format!("`{}` is shell syntax", entry.key)),
             None => match key_names::meant(&entry.key) {
-                Some(key) => (key, entry.value.clone(), format!("Kafka does not know {}", entry.key.escape_debug())),
+                Some(key) => (key, entry.value.clone(), format!("Kafka has no key {}", entry.key.escape_debug())),
                 None => return self.set(entry),
             },
         };
@@ -123,7 +123,7 @@ impl ConfigFile {
         if self.values.contains_key(&key) {
             self.warnings.push(format!("line {line} of {path} is ignored, since {key} is set in another line"));
         } else {
-            self.warnings.push(format!("line {line} of {path} is taken as {key}: {how}; write {key}="));
+            self.warnings.push(format!("line {line} of {path} is treated as {key}: {how}; write {key}="));
             self.set(Entry { line, key, value });
         }
     }
@@ -144,9 +144,9 @@ fn cure_of_foreign_file(entries: &[Entry]) -> &'static str {
     if any(|entry| entry.key.contains('\0') || entry.value.contains('\0')) {
         "it looks like UTF-16 without a byte-order mark; save it as UTF-8"
     } else if any(|entry| entry.key.starts_with("KAFKA_") || entry.value.starts_with("KAFKA_")) {
-        "KAFKA_* variables belong into the environment; in a file KAFKA_NODE_ID is node.id"
+        "KAFKA_* variables belong in the environment; in a file, write node.id instead of KAFKA_NODE_ID"
     } else {
-        "name the broker's server.properties"
+        "specify the broker's server.properties"
     }
 }
 
@@ -164,7 +164,8 @@ impl Encoding {
         match self {
             Self::Latin1 => None,
             Self::Marked => Some(format!(
-                "{file} begins with a byte-order mark, which makes Kafka lose the key in line 1; save it as UTF-8 without one"
+                "{file} begins with a byte-order mark, which makes Kafka ignore the key in line 1; save it as UTF-8 \
+                 without one"
             )),
             Self::Utf16 => Some(format!("{file} is saved as UTF-16, which Kafka cannot read; save it as UTF-8")),
         }

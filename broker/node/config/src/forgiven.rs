@@ -40,8 +40,8 @@ fn misspelt_keys(
         let place = origins.place(&key);
         if is_file && nearest == "listeners" && !set.contains_key(nearest) {
             return Err(ConfigError::Invalid(format!(
-                "Kafka has no key {key}{place}, and without listeners this broker would serve all interfaces; write \
-                 listeners="
+                "Kafka has no key {key}{place}, and without listeners this broker would listen on all interfaces; \
+                 write listeners="
             )));
         }
         warnings.push(format!("{key}{place} is ignored, since Kafka has no such key; did you mean {nearest}?"));
@@ -65,7 +65,7 @@ fn invalid_later_keys(set: &mut BTreeMap<String, String>, origins: &Origins) -> 
 fn repeated_tags(set: &BTreeMap<String, String>, origins: &Origins) -> Option<String> {
     const KEY: &str = "group.streams.rack.aware.assignment.tags";
     has_duplicates(set.get(KEY)?)
-        .then(|| format!("{KEY}{} names a tag twice, which Kafka refuses; remove one", origins.place(KEY)))
+        .then(|| format!("{KEY}{} lists a tag twice, which Kafka refuses; remove the duplicate", origins.place(KEY)))
 }
 
 /// Kafka 4 refuses an empty item of a list, as in `a,`, and an empty name of a class.
@@ -99,8 +99,8 @@ fn missing_keys(set: &BTreeMap<String, String>, file: &str) -> Option<String> {
     .collect();
     (!missing.is_empty() && !set.contains_key("zookeeper.connect")).then(|| {
         format!(
-            "{file} lacks {}, which Kafka refuses: this node starts as broker and controller; take the missing lines \
-             from Kafka's config/server.properties",
+            "{file} does not set {}, which Kafka requires: this node starts as broker and controller; copy the missing \
+             lines from Kafka's config/server.properties",
             missing.into_iter().collect::<Vec<_>>().join(", ")
         )
     })

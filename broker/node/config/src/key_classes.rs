@@ -76,8 +76,8 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
         &["offsets.load.buffer.size", "transaction.state.log.load.buffer.size", "share.coordinator.load.buffer.size"],
     ),
     ("two-phase commit is not supported", &["transaction.two.phase.commit.enable"]),
-    ("share groups always use the assignor simple", &["group.share.assignors"]),
-    ("streams groups always use the assignor sticky", &["group.streams.assignors"]),
+    ("share groups always use the simple assignor", &["group.share.assignors"]),
+    ("streams groups always use the sticky assignor", &["group.streams.assignors"]),
     (
         "as in Kafka, no warm-up tasks are assigned",
         &["group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas"],
@@ -88,12 +88,12 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
     ),
     ("followers always fetch with a minimum of one byte", &["replica.fetch.min.bytes"]),
     ("a broker always attempts a controlled shutdown", &["controlled.shutdown.enable"]),
-    ("the controllers replicate their log with another protocol than Kafka's", &["controller.quorum."]),
+    ("the controllers replicate their log with a different protocol than Kafka's", &["controller.quorum."]),
     ("each kind of request between nodes has its own timeout", &["controller.socket.timeout.ms", "request.timeout.ms"]),
     ("a broker has no deadline for reporting a failed log dir", &["log.dir.failure.timeout.ms"]),
     ("Kafka 4 has no such key for the traffic between brokers", &["inter.broker."]),
     (
-        "the metadata log has another format than Kafka's",
+        "the metadata log has a different format than Kafka's",
         &["metadata.log.segment.", "metadata.max.", "internal.metadata."],
     ),
     ("this broker has no switch for unstable APIs or features", &["unstable."]),
@@ -248,7 +248,8 @@ pub(super) fn check(
         .collect();
     if set.get("metric.reporters").is_some_and(|classes| classes.contains("CruiseControlMetricsReporter")) {
         warnings.push(
-            "Cruise Control gets no metrics from this broker, so it cannot work; milena rebalance spreads replicas and leaders"
+            "Cruise Control gets no metrics from this broker, so it cannot work; use milena rebalance to balance \
+             replicas and leaders"
                 .to_owned(),
         );
     }
@@ -259,7 +260,8 @@ pub(super) fn check(
     Ok(warnings)
 }
 
-const LOST_UNDERSCORE: &str = "the listener's name has an underscore, which must be doubled in a variable's name";
+const LOST_UNDERSCORE: &str =
+    "the listener's name has an underscore, which must be doubled in the name of an environment variable";
 
 /// Whether a key names a listener such as `FROM_HOST` as `from.host`.
 fn has_lost_underscore(key: &str, values: &Values) -> bool {
@@ -302,17 +304,17 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
     };
     for (key, class) in set.iter().map(|(key, class)| (key, class.trim())).filter(|(_, class)| !class.is_empty()) {
         if PLUG_INS.iter().any(|(name, harmless)| *name == base_name(key) && !harmless.contains(&class)) {
-            return refused(key, class, "a plug-in written in Java cannot run in this broker; remove the key");
+            return refused(key, class, "a Java plug-in cannot run in this broker; remove the key");
         }
     }
     if let Some(class) = values.list("group.consumer.assignors").iter().find(|name| Assignor::named(name).is_none()) {
-        let reason = format!("Class {class} cannot be found; this broker has the assignors uniform and range");
+        let reason = format!("Class {class} cannot be found; this broker supports the uniform and range assignors");
         return refused("group.consumer.assignors", &values.list("group.consumer.assignors").join(","), &reason);
     }
     let selector = values.optional_text("replica.selector.class").map(str::trim).unwrap_or_default();
     if ![RACK_AWARE_REPLICA_SELECTOR, LEADER_SELECTOR, ""].contains(&selector) {
         let reason = format!(
-            "a selector of your own, written in Java, cannot run in this broker; {RACK_AWARE_REPLICA_SELECTOR} lets consumers read from \
+            "a custom Java selector cannot run in this broker; {RACK_AWARE_REPLICA_SELECTOR} lets consumers read from \
              a replica in their rack, and without the key they read from leaders"
         );
         return refused("replica.selector.class", selector, &reason);
@@ -320,7 +322,11 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
     let refers =
         |value: &str| values.list("config.providers").iter().any(|name| value.contains(&format!("${{{name}:")));
     if let Some((key, _)) = set.iter().find(|(_, value)| refers(value)) {
-        return refused(key, "[hidden]", "config.providers replace only the references that a broker starts with");
+        return refused(
+            key,
+            "[hidden]",
+            "config.providers resolve only the references that are in the configuration at startup",
+        );
     }
     Ok(())
 }

@@ -14,11 +14,12 @@ pub(super) fn translate(set: &mut BTreeMap<String, String>, unset: Unset) -> Res
     node_id(set, &mut warnings)?;
     listeners(set, unset, &mut warnings);
     if let Some(secret) = set.get("delegation.token.master.key").cloned() {
-        warnings.push("delegation.token.master.key was renamed: it is taken as delegation.token.secret.key".to_owned());
+        warnings
+            .push("delegation.token.master.key was renamed: it is treated as delegation.token.secret.key".to_owned());
         set.entry("delegation.token.secret.key".to_owned()).or_insert(secret);
     }
     for (key, limit) in timestamp_limits(|key| set.get(key).map(String::as_str)) {
-        warnings.push(format!("{TIMESTAMP_DIFFERENCE} was removed in Kafka 4.0: it is taken as {key}={limit}"));
+        warnings.push(format!("{TIMESTAMP_DIFFERENCE} was removed in Kafka 4.0: it is treated as {key}={limit}"));
         set.insert(key, limit);
     }
     Ok(warnings)
@@ -41,7 +42,7 @@ fn node_id(set: &mut BTreeMap<String, String>, warnings: &mut Vec<String>) -> Re
         let node_id = set.get("node.id").map_or("1", |id| id.trim());
         if !set.contains_key("zookeeper.connect") {
             warnings.push(format!(
-                "broker.id=-1 asked ZooKeeper for a number: a new node takes node.id={node_id}; write that instead"
+                "broker.id=-1 needs ZooKeeper to generate an id: a new node uses node.id={node_id}; set that instead"
             ));
         }
     }
@@ -71,7 +72,7 @@ fn listeners(set: &mut BTreeMap<String, String>, unset: Unset, warnings: &mut Ve
         } else if unset == Unset::LoopbackListeners && key == "listeners" {
             warnings.push(format!("{keys} were removed in Kafka 3.0 and are ignored: set listeners instead"));
         } else {
-            warnings.push(format!("{keys} were removed in Kafka 3.0: they are taken as {key}={text}"));
+            warnings.push(format!("{keys} were removed in Kafka 3.0: they are treated as {key}={text}"));
             set.insert(key.to_owned(), text);
         }
     };

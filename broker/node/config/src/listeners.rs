@@ -161,7 +161,7 @@ pub(super) fn name_the_controllers(set: &mut BTreeMap<String, String>) -> Option
         return None;
     }
     let warning = format!(
-        "controller.listener.names is missing, which Kafka refuses: {name} is taken as the controller's listener, and \
+        "controller.listener.names is missing, which Kafka refuses: {name} is used as the controller's listener, and \
          port {} serves controllers and administrators only; set controller.listener.names={name}",
         endpoint.port
     );

@@ -52,13 +52,13 @@ fn cure(dir: &str) -> Option<String> {
     } else if dir.starts_with('~') {
         "write the home directory in full"
     } else if dir.contains('$') {
-        "write what the variable stands for"
+        "replace the variable with its value"
     } else if dir.contains(';') {
-        "separate directories by commas"
+        "separate directories with commas"
     } else if dir.starts_with("file:") {
         "write the path alone, without file:"
     } else if has_drive || dir.contains('\\') {
-        "write a path of this machine, with / between the folders"
+        "write a path that is valid on this machine, with / between the directories"
     } else {
         return None;
     };
@@ -112,10 +112,10 @@ mod tests {
         for plain in ["/a,/b-c_d.e/f g", "/~/a", "/a\u{e9}", "/a\u{ce74}", "relative"] {
             check(plain, None);
         }
-        check("/a;/b", Some("/a;/b; separate directories by commas"));
+        check("/a;/b", Some("/a;/b; separate directories with commas"));
         check(
             "/a$B,/c,/d/\u{ec}\u{95}\u{84}",
-            Some("/a$B and /d/\u{ec}\\u{95}\\u{84}; write what the variable stands for"),
+            Some("/a$B and /d/\u{ec}\\u{95}\\u{84}; replace the variable with its value"),
         );
     }
 
@@ -126,9 +126,9 @@ mod tests {
             ("$KAFKA/data", "variable"),
             ("/a;/b", "commas"),
             ("\"/a\"", "quotes"),
-            ("/a # data", "a line of its own"),
-            ("C:kafkalogs", "with / between the folders"),
-            ("\\\\server\\share", "with / between the folders"),
+            ("/a # data", "its own line"),
+            ("C:kafkalogs", "with / between the directories"),
+            ("\\\\server\\share", "with / between the directories"),
             ("file:///data", "without file:"),
             ("/\u{ec}\u{b9}\u{b4}", "write /\\uce74 for /\u{ce74}"),
             ("/\u{ec}\u{b9}\u{85}", "write /\\uce45 for /\u{ce45}"),

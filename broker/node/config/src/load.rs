@@ -97,7 +97,7 @@ pub fn explain(sources: &Sources, config: Option<&ServerConfig>) -> Vec<(String,
     let Ok(Layers { set, origins, shipped, .. }) = layers(sources) else { return Vec::new() };
     let explained = config.map_or(&set, |config| &config.static_config).iter().map(|(key, value)| {
         let place = origins.place(key);
-        let ours = if shipped.contains_key(key) { "the value without a file" } else { "implied" };
+        let ours = if shipped.contains_key(key) { "the default without a file" } else { "implied" };
         (format!("{key}={}", public_value(key, value)), place.strip_prefix(" in ").unwrap_or(ours).to_owned())
     });
     explained.collect()

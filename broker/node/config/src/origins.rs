@@ -119,7 +119,7 @@ pub(super) fn is_public(key: &str) -> bool {
 pub(super) fn oddity(value: &str) -> Option<&'static str> {
     let value = value.trim();
     if value.contains(" #") || value.contains("\t#") {
-        Some("give the comment a line of its own")
+        Some("move the comment to its own line")
     } else if value.len() > 1 && (value.starts_with(['"', '\'']) || value.ends_with(['"', '\''])) {
         Some("remove the quotes")
     } else {
@@ -161,7 +161,7 @@ mod tests {
         check(
             "num.partitions.",
             "3 # three",
-            "num.partitions. (num.partitions is set in line 3 of a.properties; give the comment a line of its own)",
+            "num.partitions. (num.partitions is set in line 3 of a.properties; move the comment to its own line)",
         );
     }
 

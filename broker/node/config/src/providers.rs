@@ -134,7 +134,7 @@ impl Providers {
                 if is_secret {
                     provider.check_allows(place)
                 } else {
-                    Err("a dynamic config may refer only to a password, a key or certificates".to_owned())
+                    Err("a dynamic config may use a reference only for a password, a key or certificates".to_owned())
                 }
             })?;
         }
@@ -150,7 +150,8 @@ impl Providers {
         check: impl Fn(&Provider, &Place<'_>) -> Result<(), String>,
     ) -> Result<String, ConfigError> {
         let mut lookup = |name: &str, place: &str| {
-            let provider = self.0.get(name).ok_or_else(|| format!("{KEY} in the file does not list {name}"))?;
+            let provider =
+                self.0.get(name).ok_or_else(|| format!("{KEY} in the configuration file does not list {name}"))?;
             let place = provider.place(name, place)?;
             check(provider, &place)?;
             place.read(objects)
@@ -192,7 +193,7 @@ impl Provider {
             "DirectoryConfigProvider" => Ok(Place::File(Path::new(path).join(key))),
             "io.strimzi.kafka.KubernetesSecretConfigProvider" => Ok(object(Kind::Secret)),
             "io.strimzi.kafka.KubernetesConfigMapConfigProvider" => Ok(object(Kind::ConfigMap)),
-            _ => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka or Strimzi")),
+            _ => Err(format!("{KEY}.{name}.class is not one of the providers that come with Kafka or Strimzi")),
         }
     }
 

@@ -78,9 +78,10 @@ impl RemoteConfig {
         }
         let keys = Keys { set, prefix: values.text(PREFIX) };
         if keys.flag("encryption.enabled")? == Some(true) {
-            return Err(
-                keys.invalid("encryption.enabled", "this broker does not encrypt objects; let the bucket do that")
-            );
+            return Err(keys.invalid(
+                "encryption.enabled",
+                "this broker does not encrypt objects; enable encryption on the bucket instead",
+            ));
         }
         let location = keys.location(jvm)?;
 
@@ -177,8 +178,8 @@ mod tests {
     #[test]
     fn an_unclear_store_is_refused_without_its_values() {
         for (keys, words) in [
-            ("", "needs one store"),
-            ("dir=/hidden storage.s3.bucket.name=hidden", "needs one store"),
+            ("", "needs exactly one object store"),
+            ("dir=/hidden storage.s3.bucket.name=hidden", "needs exactly one object store"),
             ("dir=/d encryption.enabled=TRUE", "does not encrypt"),
             ("dir=/d encryption.enabled=hidden", "true or false"),
             ("storage.backend.class=hidden.OciStorage", "only S3Storage"),

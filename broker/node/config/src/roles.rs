@@ -64,8 +64,8 @@ fn check_voters(roles: ProcessRoles, values: &Values, set: &BTreeMap<String, Str
     }
     if set.contains_key("zookeeper.connect") && !set.contains_key("process.roles") {
         return Err(ConfigError::Invalid(
-            "This file has zookeeper.connect and controller.quorum.voters, and no process.roles, like that of a broker in the \
-             middle of Kafka's migration to KRaft. Finish or revert the migration with Kafka first"
+            "This file sets zookeeper.connect and controller.quorum.voters, but not process.roles, as during Kafka's \
+             migration to KRaft. Finish or revert the migration with Kafka first"
                 .to_owned(),
         ));
     }

@@ -135,7 +135,7 @@ pub(super) fn oddities(values: &Values) -> Vec<String> {
     let assignors = values.list("group.consumer.assignors").iter().filter_map(|name| Assignor::named(name));
     let mut names = BTreeSet::new();
     if let Some(name) = assignors.map(Assignor::name).find(|name| !names.insert(*name)) {
-        reasons.push(format!("group.consumer.assignors names the assignor {name} twice"));
+        reasons.push(format!("group.consumer.assignors lists the assignor {name} twice"));
     }
     reasons
 }

@@ -8,7 +8,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     ),
     ("Milena does not use a token's scope", &["sasl.oauthbearer.scope.claim.name"]),
     (
-        "the timeouts and the renewal of requests to an identity provider are fixed",
+        "requests to an identity provider use fixed timeouts and renewal times",
         &["sasl.login.connect.", "sasl.login.read.", "sasl.login.refresh."],
     ),
     ("Milena logs in to an identity provider only with a client secret", &["sasl.oauthbearer.assertion."]),

@@ -13,8 +13,8 @@ const LISTENERS: &str = "listeners";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
 /// The advice that follows a refusal.
-pub const REMEDY: &str = "Copy the dynamic value into the file, and adapt advertised.listeners. To change the listeners \
-                                 afterwards, first delete the dynamic config with kafka-configs.sh";
+pub const REMEDY: &str = "Copy the dynamic value into the configuration file, and adapt advertised.listeners. To \
+    change the listeners afterwards, first delete the dynamic config with kafka-configs.sh";
 
 /// Names a listener of the file that Kafka would not open, or not in that way.
 pub fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
@@ -25,7 +25,7 @@ pub fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
         let is_missing = |listener: &&Listener| !split_list(value).iter().any(|entry| describes(listener, entry));
         if let Some(Listener { name, .. }) = config.listeners.iter().find(is_missing) {
             return Some(format!(
-                "The dynamic config {key} is {value}, which differs from the listener {name} of the file"
+                "The dynamic config {key} is {value}, which differs from the listener {name} in the configuration file"
             ));
         }
     }
@@ -37,7 +37,9 @@ pub fn closed(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
     let stored = split_list(image.configs.broker(config.node_id).get(LISTENERS)?);
     let is_open = |name: &str| config.listeners.iter().chain(&config.controller_listeners).any(|it| it.name == name);
     let entry = stored.iter().find(|entry| parse_listener(entry).is_some_and(|(name, _)| !is_open(&name)))?;
-    Some(format!("The dynamic config {LISTENERS} has {entry}, and Milena opens only the listeners of the file"))
+    Some(format!(
+        "The dynamic config {LISTENERS} contains {entry}, but Milena opens only the listeners in the configuration file"
+    ))
 }
 
 /// Whether `name://host:port` names this listener, on the same interfaces or on more.

@@ -93,11 +93,12 @@ impl TlsListeners {
         for (name, listener) in &self.0 {
             let own = format!("{}ssl.client.auth", prefix(name));
             if asks && listener.protocol.uses_sasl() && !set.contains_key(&own) {
-                warnings.push(format!("ssl.client.auth does not count for a listener with SASL; {own} does"));
+                warnings.push(format!("ssl.client.auth does not apply to a listener with SASL; set {own} instead"));
             }
             if listener.tls.settings().checks_clients_by_system() {
                 warnings.push(format!(
-                    "the listener {name} accepts client certificates of all public authorities: set ssl.truststore.location"
+                    "the listener {name} accepts client certificates from all public certificate authorities: set \
+                     ssl.truststore.location"
                 ));
             }
         }
@@ -119,7 +120,9 @@ impl TlsListeners {
     pub fn check_trusts_itself(&self, listener: &str) -> Result<(), ConfigError> {
         let Some(TlsListener { tls, .. }) = self.get(listener) else { return Ok(()) };
         let checked = tls.configs().and_then(|configs| configs.check_trusts(&configs));
-        checked.map_err(|error| refused(listener, &format!("brokers could not connect to each other: {error}").into()))
+        checked.map_err(|error| {
+            refused(listener, &format!("brokers would not be able to connect to each other: {error}").into())
+        })
     }
 
     /// Applies the keys that were in force before this start, or else the same keys with the keystores of the file:
@@ -134,13 +137,17 @@ impl TlsListeners {
             });
             let settings = match (kept, of_file) {
                 (Ok((_, Some(error))), Ok((settings, None))) | (Err(error), Ok((settings, _))) => {
-                    tracing::warn!("The listener {name} begins with the keystore of the file: {error}");
+                    tracing::warn!(
+                        "The listener {name} starts with the keystore from the configuration file instead of the \
+                         dynamic config: {error}"
+                    );
                     settings
                 }
                 (Ok((settings, Some(error))), _) => {
                     tracing::warn!(
-                        "Other nodes may refuse the listener {name}: {error}. It begins with the dynamic configs in \
-                         security.properties beside the metadata log; move that file away to begin with the stores of the file"
+                        "Other nodes may reject the listener {name}: {error}. The listener starts with the dynamic \
+                         configs in security.properties, next to the metadata log; move that file away to use the \
+                         keystore and truststore from the configuration file"
                     );
                     settings
                 }
@@ -165,7 +172,9 @@ impl TlsListeners {
         for (name, listener) in &self.0 {
             match listener.settings(name, set) {
                 Ok(settings) => listener.tls.reconfigure(settings),
-                Err(error) => tracing::error!("the TLS of listener {name} stays as it was: {error}"),
+                Err(error) => {
+                    tracing::error!("The changed TLS configs were not applied to the listener {name}: {error}")
+                }
             }
         }
     }

@@ -48,14 +48,14 @@ impl ZooKeeperConfig {
         let value = |key: &str| set.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
         let connect = value("zookeeper.connect")?.to_owned();
         if let Some(key) = QUORUM_KEYS.into_iter().find(|key| value(key).is_some()) {
-            warnings.push(format!("zookeeper.connect belongs to Kafka before 4.0 and is ignored, since {key} is set"));
+            warnings.push(format!("zookeeper.connect is for Kafka before 4.0 and is ignored, since {key} is set"));
             return None;
         }
         let mut duration = |key: &str| {
             let text = value(key)?;
             let ms = text
                 .parse::<u32>()
-                .inspect_err(|_| warnings.push(format!("{key}={text} is no duration and is ignored")));
+                .inspect_err(|_| warnings.push(format!("{key}={text} is not a valid duration and is ignored")));
             Some(Duration::from_millis(ms.ok()?.into()))
         };
         let session_timeout = duration("zookeeper.session.timeout.ms").unwrap_or(SESSION_TIMEOUT);

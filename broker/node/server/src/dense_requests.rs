@@ -35,12 +35,15 @@ impl DenseRequests {
     ) -> Result<SemaphorePermit<'_>, &'static str> {
         // No client sends these with such rows.
         if matches!(ApiKey::try_from(key), Ok(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)) {
-            return Err("could keep its memory for as long as its sender likes");
+            return Err("this API would let the client hold that memory indefinitely");
         }
-        let _place = self.waiting.try_acquire_many(frame_bytes as u32).map_err(|_| "too many of this kind wait")?;
+        let _place = self
+            .waiting
+            .try_acquire_many(frame_bytes as u32)
+            .map_err(|_| "too many such requests are already waiting")?;
         let permit =
             tokio::time::timeout(PATIENCE, self.served.acquire_many(decoded_bytes.min(SERVED_BYTES_MAX) as u32)).await;
-        permit.ok().and_then(Result::ok).ok_or("others of this kind keep all memory")
+        permit.ok().and_then(Result::ok).ok_or("other such requests use all the memory reserved for them")
     }
 }
 
@@ -55,8 +58,8 @@ mod tests {
         assert!(dense.admit(ApiKey::Fetch as i16, 1, 9).await.is_err());
         let all = dense.admit(metadata, 1, usize::MAX).await.unwrap();
         let (first, second) = tokio::join!(dense.admit(metadata, WAITING_BYTES_MAX, 9), dense.admit(metadata, 1, 9));
-        assert_eq!(first.unwrap_err(), "others of this kind keep all memory");
-        assert_eq!(second.unwrap_err(), "too many of this kind wait");
+        assert_eq!(first.unwrap_err(), "other such requests use all the memory reserved for them");
+        assert_eq!(second.unwrap_err(), "too many such requests are already waiting");
         drop(all);
         assert!(dense.admit(metadata, 1, 9).await.is_ok());
     }

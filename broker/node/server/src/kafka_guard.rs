@@ -38,7 +38,11 @@ impl Home {
     /// Guards this directory and the log dirs. After a failure the next start tries again.
     pub(crate) fn guard(&self, node: &ReplicaNode) {
         if let Err(error) = self.try_to_guard(node) {
-            tracing::warn!(target: "kafka.log.LogManager", "Cannot guard the log dirs against Apache Kafka: {error}");
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "Cannot write the marker that prevents Apache Kafka from starting on the log dirs; retrying at the \
+                 next startup: {error}"
+            );
         }
     }
 

@@ -29,14 +29,15 @@ pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()
     }
     let path = path(config);
     let kept = read(disk, &path).map_err(|error| {
-        let remedy = "It has this node's dynamic configs for TLS and SASL. Make it readable, or remove it to begin with those of the file";
+        let remedy = "This file stores the node's dynamic configs for TLS and SASL. Make it readable, or remove it to \
+            start with the values from the configuration file";
         io::Error::new(error.kind(), format!("cannot read {}: {error}. {remedy}", path.display()))
     })?;
     if !kept.is_empty() {
         let names = kept.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         tracing::info!(target: LOGGER, "Starting with the dynamic configs in {}: {names}", path.display());
         config.begin_with(&kept).map_err(|error| {
-            let remedy = "Correct that, or remove this copy to begin with the configs of the file";
+            let remedy = "Correct the error, or remove this file to start with the values from the configuration file";
             io::Error::other(format!("cannot use the dynamic configs in {}: {error}. {remedy}", path.display()))
         })?;
     }
@@ -72,7 +73,10 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
     hide_metadata(disk, config);
     let own = image.configs.broker(config.node_id);
     for key in own.keys().filter(|key| has_effect_only_in_file(key)) {
-        tracing::warn!(target: LOGGER, "The dynamic config {key} has no effect, as in Kafka: set it in the file and restart");
+        tracing::warn!(
+            target: LOGGER,
+            "The dynamic config {key} has no effect, as in Kafka. Set it in the configuration file and restart"
+        );
     }
 
     let kept = kept(config, image);
@@ -83,10 +87,14 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
         return;
     }
     for key in AT_NEXT_START.into_iter().filter(|key| before.as_ref().and_then(|it| it.get(*key)) != kept.get(*key)) {
-        tracing::warn!(target: LOGGER, "The change of the dynamic config {key} takes effect at the next start");
+        tracing::warn!(target: LOGGER, "The change of the dynamic config {key} takes effect after the next restart");
     }
     if let Err(error) = write(disk, &path, &kept) {
-        tracing::warn!(target: LOGGER, "Cannot write {}, so the next start begins with older configs: {error}", path.display());
+        tracing::warn!(
+            target: LOGGER,
+            "Cannot write {}, so the next startup will use older TLS and SASL configs: {error}",
+            path.display()
+        );
     }
 }
 
@@ -132,7 +140,7 @@ fn restrict(disk: &dyn Disk, path: &Path, how: Open, withdrawn: Mode) -> io::Res
     if mode.intersects(withdrawn)
         && let Err(error) = fchmod(descriptor, mode - withdrawn)
     {
-        tracing::warn!(target: LOGGER, "Cannot hide {} from other users: {error}", path.display());
+        tracing::warn!(target: LOGGER, "Cannot remove other users' access to {}: {error}", path.display());
     }
     Ok(())
 }

@@ -122,7 +122,10 @@ impl Broker {
         // A parked answer may outlive its client's patience; the logs are closed in order all the same.
         let mut server = self.server;
         if tokio::time::timeout(startup::DRAIN_TIMEOUT, &mut server).await.is_err() {
-            tracing::warn!(target: "kafka.server.BrokerServer", "some connections did not end in time");
+            tracing::warn!(
+                target: "kafka.server.BrokerServer",
+                "Some connections did not close in time; continuing the shutdown"
+            );
             server.abort();
         }
         while self.duties.join_next().await.is_some() {}
@@ -133,7 +136,10 @@ impl Broker {
         let (node, now) = (Arc::clone(&self.node), self.node.now());
         let closed = env::spawn_blocking(move || node.replicas.close(node.broker_epoch, now));
         if closed.await.is_err() {
-            tracing::error!(target: "kafka.log.LogManager", "not every log could be closed");
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Some logs could not be closed, so the next startup will check them. Check the disk"
+            );
         }
         if controller {
             tracing::info!(target: "kafka.server.ControllerServer", "[ControllerServer id={}] shutting down", self.node.id);

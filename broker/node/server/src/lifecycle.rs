@@ -79,7 +79,8 @@ async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
                 if !wants_fence.swap(gives_way, Ordering::Relaxed) && gives_way && is_cut_off {
                     tracing::warn!(
                         target: "kafka.server.BrokerLifecycleManager",
-                        "this broker does not get the controller's metadata: others lead its partitions until it does"
+                        "This broker is not receiving the controller's metadata, so other brokers lead its partitions \
+                         until it catches up. Check its disk and network"
                     );
                 }
                 under_way.push(heartbeat(node, wish(node, wants_fence), session));
@@ -101,7 +102,10 @@ async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
                 lifecycle::replaced(node.id, node.broker_epoch);
             }
             Err(error) => {
-                tracing::warn!(target: "kafka.server.BrokerLifecycleManager", "no answer to a heartbeat: {error}");
+                tracing::warn!(
+                    target: "kafka.server.BrokerLifecycleManager",
+                    "A heartbeat to the controller failed; retrying: {error}"
+                );
             }
         }
     }
@@ -134,7 +138,9 @@ async fn catch_up(node: &ReplicaNode, wants_fence: &AtomicBool, pause: Duration)
     }
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
-        "this broker stood still for about {} ms: producers wait while it asks the controller what it leads", pause.as_millis()
+        "This broker process was paused for about {} ms. Producers wait until the controller confirms which partitions \
+         it still leads",
+        pause.as_millis()
     );
     loop {
         match heartbeat(node, wish(node, wants_fence), pauses::PATIENCE).await {
@@ -175,7 +181,8 @@ pub(crate) async fn leave(node: &ReplicaNode) {
     }
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
-        "the controller did not answer in time; the others find out by themselves that this broker has gone"
+        "Controlled shutdown timed out waiting for the controller; shutting down anyway. The cluster will detect that \
+         this broker is down"
     );
 }
 

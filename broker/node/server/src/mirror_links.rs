@@ -83,7 +83,8 @@ impl MirrorLinks {
             });
             if patterns.1.as_ref().is_some_and(|(settings, selection)| selection.includes(settings, topic)) {
                 return Err(format!(
-                    "the mirror {} copies a topic {topic} as soon as its source has one. Create it yourself, or exclude it",
+                    "the mirror {} will copy the topic {topic} as soon as it exists in the source cluster. Create the \
+                     topic yourself, or exclude it from the mirror",
                     mirror.name
                 ));
             }

@@ -78,7 +78,7 @@ pub async fn read(node: &Node, from: Option<Position>) -> Result<Read, Failure> 
         let nothing = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
         let submitted = Box::pin(node.submit((0, nothing), TIMEOUT)).await;
         submitted
-            .map_err(|error| Failure::passing(format!("the controller answers {}", errors::name(error.code()))))?;
+            .map_err(|error| Failure::passing(format!("the controller returned {}", errors::name(error.code()))))?;
     }
     let Some(topic_id) = node.image().topics.by_name(name).map(|topic| topic.id.as_u128()) else {
         return Ok(Read::NoTopic);
@@ -121,7 +121,7 @@ pub async fn append(
     }
     if batch.len() > limit {
         let cure = format!("Raise max.message.bytes of the topic {name}, which is {limit}");
-        return Ok(Appended::TooLarge(format!("The change has {} bytes in the topic. {cure}.", batch.len())));
+        return Ok(Appended::TooLarge(format!("The change needs {} bytes in the topic. {cure}.", batch.len())));
     }
 
     let question = Question::Append { at, broker: node.id, patience_ms: patience.as_millis() as u64 };
@@ -148,8 +148,8 @@ pub fn unfitness(node: &Node) -> Option<String> {
     let partitions = image.topics.by_name(name)?.partition_count();
     if partitions != 1 {
         return Some(format!(
-            "the topic {name} has {partitions} partitions, and only the first one is read. Copy the schemas into a topic \
-             with one partition, and name that in schema.registry.topic"
+            "the topic {name} has {partitions} partitions, but only the first one is read. Copy the schemas into a \
+             topic with one partition, and set schema.registry.topic to that topic"
         ));
     }
     node.log_config(&image, name).cleanup_policy.delete.then(|| {
@@ -164,7 +164,9 @@ pub fn unfitness(node: &Node) -> Option<String> {
 pub async fn other_writer(node: &Node) -> Result<Option<String>, Failure> {
     let (image, name, group) = (node.image(), node.config.schema_topic(), node.config.schema_group());
     if image.topics.by_name(name).is_some_and(|topic| image.mirrors.refuses_writes(topic.id, 0).is_some()) {
-        return Ok(Some(format!("the topic {name} is mirrored from another cluster. Stop its mirror to write here")));
+        return Ok(Some(format!(
+            "the topic {name} is mirrored from another cluster. Stop its mirror to allow writes in this cluster"
+        )));
     }
     if image.topics.by_name(OFFSETS_TOPIC).is_none() {
         return Ok(None);
@@ -177,12 +179,15 @@ pub async fn other_writer(node: &Node) -> Result<Option<String>, Failure> {
     let failure = match ask(node, coordinator, Question::Members { group: group.to_owned() }, &[], TIMEOUT).await {
         Ok((Answer::Members(0), _)) => return Ok(None),
         Ok((Answer::Members(_), _)) => {
-            return Ok(Some(format!("another registry runs in the group {group}. Stop it to write here")));
+            return Ok(Some(format!(
+                "another schema registry is running in the group {group}. Stop it to allow writes to this registry"
+            )));
         }
         Ok((other, _)) => other.into_failure(),
         Err(failure) => failure,
     };
-    let message = format!("it is unknown whether another registry runs in the group {group}: {}", failure.message);
+    let message =
+        format!("cannot check whether another schema registry is running in the group {group}: {}", failure.message);
     Err(Failure { message, may_pass: failure.may_pass })
 }
 
@@ -234,8 +239,8 @@ async fn ask(
     tokio::select! {
         biased;
         answer = asked => answer,
-        _ = changes.wait_for(is_replaced) => Err(Failure::passing(format!("broker {broker} no longer leads"))),
-        () = sleep(timeout) => Err(Failure::passing(format!("broker {broker} does not answer"))),
+        _ = changes.wait_for(is_replaced) => Err(Failure::passing(format!("broker {broker} is no longer the leader"))),
+        () = sleep(timeout) => Err(Failure::passing(format!("broker {broker} did not respond"))),
     }
 }
 
@@ -243,15 +248,15 @@ async fn ask_other(node: &Node, broker: i32, body: &[u8]) -> Result<(Answer, Byt
     let mut answer = node.brokers.ask(broker, SCHEMA_LOG, 0, body).await.map_err(|error| {
         Failure::passing(match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => format!(
-                "broker {broker} closes the connection. If it runs a release without a schema registry, upgrade it"
+                "broker {broker} closed the connection. If it runs a release without a schema registry, upgrade it"
             ),
             _ => format!("broker {broker} cannot be reached: {error}"),
         })
     })?;
     let code = answer.try_get_i16().unwrap_or(-1);
     if code != 0 {
-        return Err(Failure::lasting(format!("broker {broker} answers {}", errors::name(code))));
+        return Err(Failure::lasting(format!("broker {broker} returned {}", errors::name(code))));
     }
-    let (head, payload) = api::decode(&answer).ok_or_else(|| Failure::lasting("an answer is malformed"))?;
+    let (head, payload) = api::decode(&answer).ok_or_else(|| Failure::lasting("the response is malformed"))?;
     Ok((head, answer.slice_ref(payload)))
 }

@@ -63,12 +63,15 @@ impl Paused {
         for (topic, former) in read(disk, &note)? {
             let Some(now) = settings(image, &topic) else { continue };
             if let Some(changed) = changes(&former, &now) {
-                tracing::warn!(target: "kafka.log.LogManager", "Topic {topic} was \"{former}\", and is \"{now}\" now");
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "The replaced metadata changed the settings of topic {topic} from \"{former}\" to \"{now}\""
+                );
                 if was_tiered(&former) && !image.is_tiered(&topic) {
                     tracing::error!(
                         target: "kafka.log.LogManager",
-                        "Topic {topic} was tiered, and the replaced metadata does not know that. Consumers skip its records in \
-                         remote storage until you set remote.storage.enable=true again"
+                        "Topic {topic} used tiered storage, but it is disabled in the replaced metadata. Consumers \
+                         skip the topic's records in remote storage until you set remote.storage.enable=true again"
                     );
                 }
                 paused.insert(topic, changed);
@@ -85,8 +88,8 @@ impl Paused {
         for topic in paused.keys() {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "Retention and compaction of {topic} are paused: their settings have changed with the replaced metadata. \
-                 Correct them, or remove {} and restart to accept them",
+                "Retention and compaction of {topic} are paused because their settings changed when the metadata was \
+                 replaced. Correct the settings, or remove {} and restart to accept them",
                 file.display()
             );
         }

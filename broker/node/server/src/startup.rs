@@ -463,7 +463,8 @@ fn warn_of_missing_brokers(config: &ServerConfig, brokers: usize, has_topic: imp
         if usize::try_from(factor).is_ok_and(|factor| factor > brokers) && !has_topic(topic) {
             tracing::warn!(
                 target: "kafka.server.KafkaServer",
-                "{key}.replication.factor={factor} needs as many brokers, and there are {brokers} so far: {what} have to wait for them"
+                "{key}.replication.factor={factor} is more than the current number of brokers ({brokers}): {what} are \
+                 unavailable until enough brokers have joined"
             );
         }
     }

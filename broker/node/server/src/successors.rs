@@ -114,7 +114,10 @@ impl Successors {
         }
         *warned_at = Some(Instant::now());
         tracing::warn!(
-            "This broker refuses requests for committed offsets and end offsets: neither a controller nor the in-sync replicas confirm that it still leads. Start the nodes that are down, or repair the network. With unconfirmed.leader.reads.enable=true it would answer as Apache Kafka does, at the risk of outdated offsets. Do not restart it to set that key: it cannot start without a quorum"
+            "This broker rejects requests for committed offsets and end offsets: neither a controller nor the in-sync \
+             replicas confirm that it is still the leader. Start the nodes that are down, or repair the network. With \
+             unconfirmed.leader.reads.enable=true the broker would respond as Apache Kafka does, at the risk of stale \
+             offsets. Do not restart it to set that key: it cannot start without a quorum"
         );
     }
 

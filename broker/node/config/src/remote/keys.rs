@@ -49,8 +49,9 @@ impl<'a> Keys<'a> {
             (None, Some(dir)) => Ok(Location::Directory(dir.into())),
             (Some(bucket), None) => Ok(Location::S3(Box::new(self.s3(bucket, jvm)?))),
             _ => Err(ConfigError::Invalid(format!(
-                "remote.log.storage.system.enable=true needs one store: set either {prefix}storage.s3.bucket.name or {prefix}dir. \
-                 For Google or Azure, set {prefix}storage.backend.class to GcsStorage or AzureBlobStorage"
+                "remote.log.storage.system.enable=true needs exactly one object store: set either \
+                 {prefix}storage.s3.bucket.name or {prefix}dir. For Google or Azure, set {prefix}storage.backend.class \
+                 to GcsStorage or AzureBlobStorage"
             ))),
         }
     }
@@ -58,7 +59,9 @@ impl<'a> Keys<'a> {
     fn s3(&self, bucket: &str, jvm: &JvmOptions) -> Result<S3Config, ConfigError> {
         let (id, secret) = (self.owned("storage.aws.access.key.id"), self.owned("storage.aws.secret.access.key"));
         if id.is_some() != secret.is_some() {
-            return Err(self.invalid("storage.aws.access.key.id", "it must be set together with its secret"));
+            return Err(
+                self.invalid("storage.aws.access.key.id", "it must be set together with storage.aws.secret.access.key")
+            );
         }
         let endpoint = self.owned("storage.s3.endpoint.url");
         // Amazon's certificate does not cover a host with the dots of such a name.
@@ -85,8 +88,8 @@ impl<'a> Keys<'a> {
             (None, None, Some(true)) => GcsCredentials::OfEnvironment,
             (None, None, Some(false)) => GcsCredentials::Anonymous,
             _ => {
-                let reason =
-                    "exactly one of it, storage.gcs.credentials.json and storage.gcs.credentials.path must be set";
+                let reason = "exactly one of this key, storage.gcs.credentials.json and storage.gcs.credentials.path \
+                    must be set";
                 return Err(self.invalid("storage.gcs.credentials.default", reason));
             }
         };
@@ -109,8 +112,10 @@ impl<'a> Keys<'a> {
         let has_parts =
             [&config.account, &config.endpoint, &config.key, &config.sas_token].iter().any(|it| it.is_some());
         match self.text(CONNECTION_STRING) {
-            Some(_) if has_parts => Err(self
-                .invalid(CONNECTION_STRING, "it excludes the account's name and key, the SAS token and the endpoint")),
+            Some(_) if has_parts => Err(self.invalid(
+                CONNECTION_STRING,
+                "it cannot be combined with the account name, account key, SAS token or endpoint",
+            )),
             Some(text) => {
                 with_connection_string(config, text).map_err(|reason| self.invalid(CONNECTION_STRING, reason))
             }

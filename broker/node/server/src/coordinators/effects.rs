@@ -110,7 +110,8 @@ impl Effects {
                 {
                     tracing::warn!(
                         target: "kafka.coordinator.transaction",
-                        "the transaction of {transactional_id} cannot end until {topic}-{index} takes its marker: {error}"
+                        "The transaction of {transactional_id} cannot complete because its marker cannot be written to \
+                         {topic}-{index}; retrying: {error}"
                     );
                 }
                 partitions.entry(topic).or_default().insert(index);
@@ -189,7 +190,7 @@ impl Effects {
     async fn abort(&self, transactional_id: &Arc<str>, producer: ProducerIdAndEpoch) {
         tracing::info!(
             target: "kafka.coordinator.transaction",
-            "the transaction of {transactional_id} (producer {}) takes longer than its timeout and is aborted",
+            "Aborting the transaction of {transactional_id} (producer {}) because it exceeded its timeout",
             producer.producer_id
         );
         let request = TransactionRequest::AbortTimedOut {

@@ -194,12 +194,19 @@ impl<S: Shard> Led<S> {
                 }
                 Err(error) if error.passes() => {
                     if !std::mem::replace(&mut has_warned, true) {
-                        tracing::warn!(target: "kafka.coordinator", "{name} cannot be loaded yet, and is tried again: {error}");
+                        tracing::warn!(
+                            target: "kafka.coordinator",
+                            "Cannot load the coordinator state from {name} yet; retrying: {error}"
+                        );
                     }
                     tokio::time::sleep(RETRY).await;
                 }
                 Err(error) => {
-                    tracing::error!(target: "kafka.coordinator", "{name} cannot be loaded, what it keeps has no coordinator: {error}");
+                    tracing::error!(
+                        target: "kafka.coordinator",
+                        "Cannot load the coordinator state from {name}, so its groups or transactions have no \
+                         coordinator: {error}. See docs/recovery.md"
+                    );
                     break;
                 }
             }
@@ -229,7 +236,10 @@ impl<S: Shard> Led<S> {
     /// The partition took nothing: a full disk, too few replicas. What is due stays due.
     async fn pause(&self, error: ResponseError) {
         let name = &self.partition.topic_partition;
-        tracing::warn!(target: "kafka.coordinator", "{name} does not take what is due, it is tried again: {error}");
+        tracing::warn!(
+            target: "kafka.coordinator",
+            "The coordinator cannot write pending records to {name}; retrying: {error}"
+        );
         tokio::time::sleep(RETRY).await;
     }
 
@@ -544,7 +554,7 @@ fn code_of(error: &AppendFailure) -> ResponseError {
             ResponseError::InvalidTxnState
         }
         AppendFailure::Log(error) => {
-            tracing::error!(target: "kafka.coordinator", "a coordinator's records were refused: {error}");
+            tracing::error!(target: "kafka.coordinator", "The log rejected a coordinator's records: {error}");
             ResponseError::UnknownServerError
         }
     }

@@ -30,7 +30,7 @@ pub(super) enum LoadError {
     #[error("its oldest segments are missing")]
     LacksHead,
     /// A batch is not sound.
-    #[error("the batch at offset {0} is damaged")]
+    #[error("the batch at offset {0} is corrupt")]
     Damaged(Offset),
     /// A batch cannot be decompressed.
     #[error("the batch at offset {offset} cannot be decompressed: {error}")]

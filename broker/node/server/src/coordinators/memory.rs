@@ -41,7 +41,8 @@ impl Memory {
         if before < nearly_full && after >= nearly_full {
             tracing::warn!(
                 target: "kafka.coordinator",
-                "groups, offsets and transactions take {after} of {bytes_max} bytes: clients that bring much are refused"
+                "Coordinator memory is low; rejecting large requests. Groups, offsets and transactions use {after} of \
+                 {bytes_max} bytes. Delete unused groups or add memory"
             );
         }
     }

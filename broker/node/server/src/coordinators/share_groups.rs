@@ -91,7 +91,7 @@ impl ShareGroups {
             Some(StateError { error, .. }) => {
                 tracing::warn!(
                     target: "kafka.coordinator.group",
-                    "share group {group} cannot initialize its partitions, and tries again at its next heartbeat: {error}"
+                    "Cannot initialize the partitions of share group {group}; retrying at its next heartbeat: {error}"
                 );
                 ShareStateRequest::Initialized { done: Vec::new(), failed: all }
             }

@@ -66,7 +66,8 @@ impl ShareStates {
         if !is_stored {
             tracing::warn!(
                 target: "kafka.coordinator.share",
-                "group.share.persister.class.name stores nothing: share groups forget their state"
+                "The state of share groups is not persisted, because group.share.persister.class.name disables \
+                 persistence"
             );
         }
 
@@ -184,8 +185,9 @@ impl ShareStates {
         {
             tracing::warn!(
                 target: "kafka.coordinator.share",
-                "share groups wait until {SHARE_GROUPS_TOPIC} can be created. With fewer than three brokers, lower \
-                 share.coordinator.state.topic.replication.factor and share.coordinator.state.topic.min.isr: {}",
+                "Share groups are unavailable until {SHARE_GROUPS_TOPIC} can be created. With fewer than three \
+                 brokers, lower share.coordinator.state.topic.replication.factor and \
+                 share.coordinator.state.topic.min.isr. Cause: {}",
                 refused.error_message.as_deref().unwrap_or_default()
             );
         }

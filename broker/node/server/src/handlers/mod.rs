@@ -281,7 +281,7 @@ apis! {
 /// Serves one frame. Errors that Kafka answers by closing the connection come back as [`Reply::Close`].
 pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: BytesMut) -> Reply {
     let Some((key, version, correlation_id)) = peek(&frame) else {
-        return Reply::Close("a request shorter than its header".to_owned());
+        return Reply::Close("the request is shorter than its header".to_owned());
     };
     let Some(api) = served_on(connection.endpoint_type).find(|api| api.key == key) else {
         if own::name(key).is_some() && version == 0 && connection.endpoint_type == EndpointType::Broker {
@@ -310,7 +310,10 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         match Box::pin(node.dense_requests.admit(key, body_bytes, decoded_bytes)).await {
             Ok(memory) => Some(memory),
             Err(reason) => {
-                return Reply::Close(format!("{} v{version} has very many short rows, and {reason}", api.name));
+                return Reply::Close(format!(
+                    "{} v{version} has so many small entries that decoding needs extra memory, and {reason}",
+                    api.name
+                ));
             }
         }
     } else {
@@ -405,7 +408,7 @@ fn encode_with<E: std::fmt::Display>(
     head.put(&mut frame);
     if let Err(error) = write(&mut frame) {
         tracing::error!(target: "kafka.server.KafkaApis", "cannot encode {} v{}: {error}", head.api_name(), head.version);
-        return Reply::Close("an answer that cannot be encoded".to_owned());
+        return Reply::Close("the response cannot be encoded".to_owned());
     }
     Reply::Answer(finish(frame), outcome)
 }

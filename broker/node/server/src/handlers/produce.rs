@@ -320,7 +320,7 @@ async fn append_in_order(
 fn mirror_message(context: &Context<'_>, topic: &TopicImage, index: i32, code: i16) -> Option<String> {
     let rest = match ResponseError::try_from_code(code)? {
         ResponseError::PolicyViolation => "It is read-only until the mirror is stopped.",
-        ResponseError::NotEnoughReplicas => "It takes records when the mirror has stopped.",
+        ResponseError::NotEnoughReplicas => "It accepts writes once the mirror has stopped.",
         _ => return None,
     };
     let image = context.node.image();
@@ -366,7 +366,8 @@ async fn append(
 fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> Refusal {
     let error = match failure {
         AppendFailure::Partition(PartitionError::Refused(milena_partition_core::Refusal::EarlierBatchExpected)) => {
-            let message = "The leader has changed, and expects an earlier batch of this producer first.";
+            let message =
+                "The leader has changed, and the new leader expects an earlier batch from this producer first.";
             return Refusal { message: Some(message.to_owned()), ..ResponseError::NotEnoughReplicas.into() };
         }
         AppendFailure::Partition(error) => return code_of(error).into(),

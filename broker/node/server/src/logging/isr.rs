@@ -33,8 +33,8 @@ impl IsrLog {
             led.partition(|(_, _, before, after)| !only_in(before, after).is_empty());
         expansions.retain(|(_, _, before, after)| !only_in(after, before).is_empty());
 
-        let mut lines = self.shrinks.lines(now, "shrinks of an ISR", &shrinks, line);
-        lines.extend(self.expansions.lines(now, "expansions of an ISR", &expansions, line));
+        let mut lines = self.shrinks.lines(now, "ISR shrinks", &shrinks, line);
+        lines.extend(self.expansions.lines(now, "ISR expansions", &expansions, line));
         for line in lines {
             tracing::info!(target: "kafka.cluster.Partition", "{line}");
         }

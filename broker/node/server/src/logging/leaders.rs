@@ -6,7 +6,7 @@ const NAMES_MAX: usize = 5;
 
 /// Logs the existing partitions that this broker begins or ceases to lead.
 pub(crate) fn log_changes(id: i32, delta: &TopicsDelta) {
-    for (verb, leads_now) in [("begins", true), ("ceases", false)] {
+    for (verb, leads_now) in [("is now", true), ("is no longer", false)] {
         let mut moved = delta.changed.values().flat_map(|topic| {
             let has_moved = move |index: &&i32| {
                 let pair = topic.before.partitions.get(*index).zip(topic.after.partitions.get(*index));
@@ -21,7 +21,7 @@ pub(crate) fn log_changes(id: i32, delta: &TopicsDelta) {
         if !names.is_empty() {
             let more = Some(moved.count()).filter(|count| *count > 0).map(|count| format!(" and {count} more"));
             let (names, more) = (names.join(", "), more.unwrap_or_default());
-            tracing::info!(target: "kafka.server.ReplicaManager", "Broker {id} {verb} to lead {names}{more}");
+            tracing::info!(target: "kafka.server.ReplicaManager", "Broker {id} {verb} the leader of {names}{more}");
         }
     }
 }

@@ -40,8 +40,8 @@ pub fn registered(node_id: i32, broker_epoch: i64) {
 pub fn waits_for_session(node_id: i32) {
     warn!(
         target: "kafka.server.BrokerLifecycleManager",
-        "[BrokerLifecycleManager id={node_id}] Another broker is registered with node.id={node_id}. If this one was restarted with \
-         another disk, it can start as soon as the session of the last one is over"
+        "[BrokerLifecycleManager id={node_id}] Another broker is registered with node.id={node_id}. If this broker was \
+         restarted with a different disk, it can start as soon as its previous session expires"
     );
 }
 
@@ -49,8 +49,9 @@ pub fn waits_for_session(node_id: i32) {
 pub fn replaced(node_id: i32, broker_epoch: i64) {
     error!(
         target: "kafka.server.BrokerLifecycleManager",
-        "[BrokerLifecycleManager id={node_id}] The controller has no broker {node_id} with epoch {broker_epoch} any more: another \
-         process has registered with this node.id, or the broker was unregistered. It serves nothing new until it is restarted"
+        "[BrokerLifecycleManager id={node_id}] The controller no longer has a registration for broker {node_id} with \
+         epoch {broker_epoch}: another process has registered with this node.id, or the broker was unregistered. This \
+         broker serves nothing new until it is restarted"
     );
 }
 
@@ -75,8 +76,9 @@ pub fn warn_of_default_replication_factor(factor: i16, brokers: usize) {
     if usize::try_from(factor).is_ok_and(|factor| factor > brokers) {
         warn!(
             target: "kafka.server.KafkaServer",
-            "default.replication.factor={factor} is more than the number of brokers, which is {brokers}: topics that name \
-             no replication factor cannot be created; set default.replication.factor={brokers}"
+            "default.replication.factor={factor} is more than the number of brokers ({brokers}), so topics cannot be \
+             created without an explicit replication factor. Start more brokers, or set \
+             default.replication.factor={brokers}"
         );
     }
 }
@@ -127,7 +129,8 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_s
 pub fn readvertised(listeners: &str) {
     info!(
         target: "kafka.server.DynamicBrokerConfig",
-        "Clients are now told {listeners}. Testcontainers waits for the words \"Checking need to trigger auto leader balancing\"."
+        "The advertised listeners are now {listeners}. Testcontainers waits for the words \"Checking need to trigger \
+         auto leader balancing\"."
     );
 }
 

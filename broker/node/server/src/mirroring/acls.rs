@@ -47,7 +47,8 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Re
         }
     };
     if link.node.config.authorizer.is_none() {
-        let danger = "the source has an authorizer and this cluster has none, so every client may read the copy";
+        let danger =
+            "the source has an authorizer and this cluster has none, so every client can read the mirrored topics";
         differs(found, format!("{danger}; {WITHOUT}"));
         return Ok(true);
     }
@@ -57,7 +58,7 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Re
         Ok(Some(wanted)) => wanted,
         Ok(None) => return Ok(true),
         Err(reason) => {
-            differs(found, format!("no ACL is copied: {reason}; {WITHOUT}"));
+            differs(found, format!("no ACLs are copied: {reason}; {WITHOUT}"));
             return Ok(false);
         }
     };
@@ -109,9 +110,9 @@ async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
         None => Some(described(&answer.resources)),
         Some(ResponseError::SecurityDisabled) => None,
         Some(ResponseError::ClusterAuthorizationFailed) => {
-            Some(Err("the mirror's user needs Describe on the cluster at the source".to_owned()))
+            Some(Err("the mirror's user needs the Describe permission on the source cluster".to_owned()))
         }
-        Some(error) => Some(Err(format!("the source answers DescribeAcls with {}", errors::name(error.code())))),
+        Some(error) => Some(Err(format!("the source returned {} for DescribeAcls", errors::name(error.code())))),
     })
 }
 
@@ -133,16 +134,16 @@ fn wanted(
     found.users.extend(wanted.users().map(str::to_owned));
     if wanted.held_back > 0 {
         let message = format!(
-            "{} ACLs of the source could reach this cluster's own topics or groups, so they apply only to mirrored topics, or are \
-             not copied; to copy them as they are, set mirror.acl.include, for example to *",
+            "{} ACLs of the source could affect this cluster's own topics or groups, so they are restricted to \
+             mirrored topics or not copied; to copy them unchanged, set mirror.acl.include, for example to *",
             wanted.held_back
         );
         differs(found, message);
     }
     for topic in &wanted.closed {
         if matches!(Standing::of(&image, &link.name, topic), Standing::Copy { state: MirrorState::Stopping, .. }) {
-            let message = "the source denied Write to User:* before the copy began, and that ACL is copied; \
-                           if it is the fence of the cut-over, remove it from this cluster";
+            let message = "the source denied Write to User:* before mirroring began, and that ACL was copied; if it \
+                was added to block producers for the cutover, remove it from this cluster";
             found.trouble(Some(topic.as_str()), message);
         }
     }

@@ -104,8 +104,8 @@ pub(super) async fn round(link: &Link) -> Result<(), String> {
     }
 
     for Trouble { topic, message, .. } in found.troubles.difference(&before.troubles).take(LOGGED_MAX) {
-        let topic = topic.as_ref().map(|topic| format!(" with the topic {topic}")).unwrap_or_default();
-        tracing::warn!(target: LOGGER, "Mirror {} has trouble{topic}: {message}", link.name);
+        let topic = topic.as_ref().map(|topic| format!(" with topic {topic}")).unwrap_or_default();
+        tracing::warn!(target: LOGGER, "Mirror {} has a problem{topic}: {message}", link.name);
     }
     *link.admin.found.lock() = Arc::new(found);
     outcome
@@ -131,7 +131,7 @@ pub(super) async fn catch_up(node: &Node) -> Result<(), ResponseError> {
 }
 
 pub(super) fn no_controller(error: ResponseError) -> String {
-    format!("the controller of this cluster has not decided: {}", errors::name(error.code()))
+    format!("the request to this cluster's controller failed: {}", errors::name(error.code()))
 }
 
 pub(super) fn is_in_charge(node: &Node, image: &MetadataImage) -> bool {

@@ -61,7 +61,7 @@ pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut Found) 
     let answer = link.node.submit((1, request), CONTROLLER_TIMEOUT).await.map_err(no_controller)?;
     for row in answer.responses.iter().filter(|row| row.error_code != 0) {
         let reason = row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code));
-        let message = format!("the source's configs cannot be set here: {reason}");
+        let message = format!("the source's configs cannot be set in this cluster: {reason}");
         found.trouble(Some(row.resource_name.as_str()), message.as_str());
         found.configs.insert(row.resource_name.to_string(), Comparison::Different(message));
     }
@@ -110,13 +110,13 @@ fn configured<'a>(
 
 /// The configs in a topic's row of the answer, or why there are none.
 pub(super) fn in_force(row: Option<&DescribeConfigsResult>) -> Result<BTreeMap<&str, SourceConfig<'_>>, String> {
-    let row = row.ok_or("the source leaves this topic out of its answer to DescribeConfigs")?;
+    let row = row.ok_or("the source's DescribeConfigs response does not include this topic")?;
     match ResponseError::try_from_code(row.error_code) {
         None => Ok(described(&row.configs)),
         Some(ResponseError::TopicAuthorizationFailed) => {
-            Err("the mirror's user needs DescribeConfigs on this topic at the source".to_owned())
+            Err("the mirror's user needs the DescribeConfigs permission on this topic at the source".to_owned())
         }
-        Some(error) => Err(format!("the source answers DescribeConfigs with {}", errors::name(error.code()))),
+        Some(error) => Err(format!("the source returned {} for DescribeConfigs", errors::name(error.code()))),
     }
 }
 

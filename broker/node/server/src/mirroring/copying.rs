@@ -229,11 +229,14 @@ fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
         match notice {
             Notice::FallsBehind => tracing::warn!(
                 target: LOGGER,
-                "Mirror {mirror} is more than half of delete.retention.ms behind in {which}. After all of it, a gap fails the topic"
+                "Mirror {mirror} lags by more than half of delete.retention.ms in {which}. If the lag exceeds \
+                 delete.retention.ms, the next offset gap fails the mirrored topic, because tombstones may be lost. \
+                 Let the mirror catch up"
             ),
             Notice::LateRecords => tracing::warn!(
                 target: LOGGER,
-                "Mirror {mirror} has stopped, but the source has later records in {which}. They are not copied"
+                "Mirror {mirror} has stopped, but the source has newer records in {which}. These records are not \
+                 copied. Check for producers that still write to the source"
             ),
         }
     }

@@ -211,7 +211,10 @@ fn keep_own(
             return false;
         };
         let Some(partition) = image.topics.partition(OFFSETS_TOPIC, home).filter(|it| it.has_leader()) else {
-            troubles.of_group(&group.name, format_args!("{OFFSETS_TOPIC}-{home} has no leader. Start its brokers"));
+            troubles.of_group(
+                &group.name,
+                format_args!("{OFFSETS_TOPIC}-{home} has no leader. Start the brokers that host it"),
+            );
             return false;
         };
         partition.leader == link.node.id && homes.insert(Arc::clone(&group.name), home).is_none()

@@ -49,7 +49,7 @@ impl Refusal {
 /// Refuses a name that no mirror may have. The others are safe in a log line.
 pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     validate_topic_name(name)
-        .map_err(|_| Refusal::invalid("the name of a mirror has 1 to 249 ASCII letters, digits, '.', '_' and '-'"))
+        .map_err(|_| Refusal::invalid("a mirror name must consist of 1 to 249 ASCII letters, digits, '.', '_' and '-'"))
 }
 
 /// Checks that the cluster's version allows mirrors.
@@ -98,7 +98,7 @@ pub(crate) async fn change(
     let (image, mirror) = newest(node, name).await?;
     let matched = selection::matching(patterns, &topics_of(&image, name)).map_err(Refusal::invalid)?;
     if !matched.iter().all(|topic| may_describe(topic.name)) {
-        let message = "the patterns match topics on which you lack Describe";
+        let message = "the patterns match topics that you are not authorized to describe";
         return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, message));
     }
     if change == Change::Recover {
@@ -117,9 +117,9 @@ pub(crate) async fn refresh(node: &Node, name: &str, may_see: impl Fn(&Trouble) 
     match link(node, name).await?.refresh().await {
         Ok(()) => Ok(()),
         Err(trouble) if may_see(&trouble) => Err(Refusal::unavailable(trouble.message)),
-        Err(_) => {
-            Err(Refusal::unavailable("the offsets of a group or topic on which you lack Describe are not copied"))
-        }
+        Err(_) => Err(Refusal::unavailable(
+            "offsets are not copied for a group or topic that you are not authorized to describe",
+        )),
     }
 }
 
@@ -177,7 +177,10 @@ fn check_copied_again(mirror: &Mirror, topics: &[Mirrored<'_>]) -> Result<(), St
     let settings = Settings::parse(&mirror.config.0)?;
     let selection = Selection::new(&mirror.rules)?;
     match topics.iter().find(|topic| topic.state == MirrorState::Failed && !selection.includes(&settings, topic.name)) {
-        Some(topic) => Err(format!("the mirror excludes the topic {} now; start it before you recover it", topic.name)),
+        Some(topic) => Err(format!(
+            "the topic {} is now excluded from the mirror; start mirroring it before you recover it",
+            topic.name
+        )),
         None => Ok(()),
     }
 }

@@ -244,7 +244,7 @@ impl Source {
         let answer = answer.map_err(|error| open.peer.failed(step, &error))?;
 
         let found = answer.cluster_id.as_deref().filter(|id| !id.is_empty());
-        let found = found.ok_or_else(|| open.peer.refused("names no cluster id: check bootstrap.servers"))?;
+        let found = found.ok_or_else(|| open.peer.refused("returned no cluster id: check bootstrap.servers"))?;
         let expected = self.0.cluster_id.get_or_init(|| found.into());
         if **expected != *found {
             return Err(open.peer.of_other_cluster(found, expected));
@@ -265,7 +265,7 @@ impl Source {
         }
         let (keys, broker) = (self.0.keys.clone(), self.0.keys.broker);
         let access = env::spawn_blocking(move || keys.read()).await.unwrap_or_else(|error| Err(error.to_string()));
-        let unusable = |reason: String| format!("broker {broker} cannot use the mirror's keys: {reason}");
+        let unusable = |reason: String| format!("broker {broker} cannot use the mirror's configuration: {reason}");
         let access = Arc::new(access.map_err(unusable).map_err(SourceError::of_keys)?);
         self.0.state.lock().access = Some(Arc::clone(&access));
         Ok(access)
@@ -339,7 +339,7 @@ impl Open {
         let answer = self.connection.ask(&expected, IDENTITY_VERSION, self.silence).await;
         let answer = answer.map_err(|error| self.peer.failed(Step::Request, &error))?;
         if answer.error_code == ResponseError::RebootstrapRequired.code() {
-            return Err(self.peer.refused("has another node id: check advertised.listeners of the source"));
+            return Err(self.peer.refused("has a different node id: check advertised.listeners of the source"));
         }
         Ok(())
     }
@@ -380,16 +380,18 @@ fn brokers_of(metadata: &MetadataResponse) -> BTreeMap<i32, Address> {
 
 /// Reads the answer to `DescribeClusterMirrors`.
 fn described_mirrors(answer: &[u8]) -> Result<Vec<api::Mirror>, String> {
-    let unreadable = || "describes its mirrors in an answer that cannot be read".to_owned();
+    let unreadable = || "returned an unreadable description of its mirrors".to_owned();
     let (code, json) = answer.split_first_chunk().ok_or_else(unreadable)?;
     let code = i16::from_be_bytes(*code);
     if code != 0 {
         let name = milena_protocol::errors::name(code);
-        return Err(format!("does not describe its mirrors ({name}): the mirror's user needs Describe on the cluster"));
+        return Err(format!(
+            "did not describe its mirrors ({name}): the mirror's user needs the Describe permission on the cluster"
+        ));
     }
 
     if json.len() > MIRRORS_BYTES_MAX || json.split(|byte| *byte == b'{').count() > MIRRORS_OBJECTS_MAX {
-        return Err("describes its mirrors in an answer that is too large".to_owned());
+        return Err("returned a description of its mirrors that is too large".to_owned());
     }
     serde_json::from_slice::<api::Answer>(json).map(|answer| answer.mirrors).map_err(|_| unreadable())
 }

@@ -38,7 +38,9 @@ pub(super) async fn offered(
         Ok(mirrors) => (mirrors, COLLISION.to_owned()),
         Err(error) => (
             Vec::new(),
-            format!("a topic with this name exists here, and the source does not describe its mirrors: {error}"),
+            format!(
+                "a topic with this name exists in this cluster, and the source did not describe its mirrors: {error}"
+            ),
         ),
     };
     let copies = copies(&mirrors, &link.node.cluster_id);
@@ -61,7 +63,7 @@ pub(super) async fn offered(
         let Ok(way) = compare(copy, &ours).map_err(|reason| found.trouble(Some(name), reason)) else { continue };
         let Way { shared_ends: offsets, divergence, stopped_at_ms } = way;
         if let Some((reason, own_from)) = divergence.clone() {
-            found.trouble(Some(name), format!("{reason}; --recover sets the logs aside, and copies the topic anew"));
+            found.trouble(Some(name), format!("{reason}; --recover quarantines the logs and copies the topic again"));
             found.diverged.push(Diverged { topic: name.to_owned(), reason, own_from });
         }
         let crcs = copy.partitions.iter().map(|partition| partition.parting?.last_crc).chain(std::iter::repeat(None));

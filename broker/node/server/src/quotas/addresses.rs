@@ -48,7 +48,10 @@ async fn add_hosts(limits: Weak<AddressLimits>, hosts: Vec<(Arc<str>, f64)>) {
         let addresses = resolve(&host).await;
         let Some(limits) = limits.upgrade() else { return };
         if addresses.is_empty() {
-            tracing::warn!(target: "kafka.network.ConnectionQuotas", "The host {host:?} has a quota but no address");
+            tracing::warn!(
+                target: "kafka.network.ConnectionQuotas",
+                "The host {host:?} has a quota, but cannot be resolved to an address"
+            );
         }
         for address in addresses {
             limits.by_address.lock().entry(address).or_insert(limit);

@@ -90,7 +90,11 @@ impl Failure {
 impl Answer {
     /// The failure in an answer that is not the expected one.
     pub(super) fn into_failure(self) -> Failure {
-        if let Self::Failed(failure) = self { failure } else { Failure::lasting("an answer does not fit its question") }
+        if let Self::Failed(failure) = self {
+            failure
+        } else {
+            Failure::lasting("the response does not match the request")
+        }
     }
 }
 

@@ -90,7 +90,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
             let chunk = checked(&partition, *local).await.map_err(|error| failed(node, &error))?;
             let bytes = in_memory(chunk).await.map_err(|error| failed(node, &error))?;
             let end = batches::end_of(&bytes, stable).filter(|end| *end > start);
-            (bytes, end.ok_or_else(|| failed(node, &format!("the batch at offset {start} is damaged")))?)
+            (bytes, end.ok_or_else(|| failed(node, &format!("the batch at offset {start} is corrupt")))?)
         }
         Found::Diverging(_) => return Ok((Answer::Diverged, Bytes::new())),
         Found::Downloading | Found::OtherReplica(_) => return Err(failed(node, &"the records are in remote storage")),
@@ -120,7 +120,7 @@ async fn append(node: &Node, at: Position, broker: i32, patience: Duration, batc
         Ok(appended) => appended,
         Err(AppendFailure::Partition(error)) => return Err(failed(node, &error)),
         Err(AppendFailure::Log(AppendError::Validation(error))) => {
-            return Err(Failure::lasting(format!("the topic refuses the records: {error}")));
+            return Err(Failure::lasting(format!("the topic rejected the records: {error}")));
         }
         Err(AppendFailure::Log(error)) => return Ok(Answer::Unknown(failed(node, &error).message)),
     };
@@ -129,7 +129,7 @@ async fn append(node: &Node, at: Position, broker: i32, patience: Duration, batc
     Ok(match timeout(COMMIT_TIMEOUT, wait.done()).await {
         Ok(Ok(())) => Answer::Committed(end),
         Ok(Err(error)) => Answer::Unknown(failed(node, &error).message),
-        Err(_) => Answer::Unknown(failed(node, &"the replicas have not confirmed the records in time").message),
+        Err(_) => Answer::Unknown(failed(node, &"the replicas did not acknowledge the records in time").message),
     })
 }
 
@@ -168,5 +168,5 @@ async fn in_memory(chunk: Chunk) -> std::io::Result<Bytes> {
 }
 
 fn failed(node: &Node, reason: &dyn Display) -> Failure {
-    Failure::passing(format!("broker {} answers: {reason}", node.id))
+    Failure::passing(format!("broker {} reported: {reason}", node.id))
 }

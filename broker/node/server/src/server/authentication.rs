@@ -63,7 +63,7 @@ pub(super) struct Authentication<'a> {
 impl Authentication<'_> {
     /// Runs one exchange. A `renewal` is the session so far and the SaslHandshake that was read already.
     pub(super) async fn run(mut self, renewal: Option<(Session, Frame)>) -> Result<Session, End> {
-        let late = |_| Err(End::Unauthenticated(format!("it took more than {DEADLINE:?}")));
+        let late = |_| Err(End::Unauthenticated(format!("authentication took more than {DEADLINE:?}")));
         tokio::time::timeout(DEADLINE, self.exchange(renewal)).await.unwrap_or_else(late)
     }
 
@@ -112,7 +112,7 @@ impl Authentication<'_> {
 
     async fn api_versions(&mut self, frame: Frame) -> Result<(), End> {
         let Reply::Answer(answer, _) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
-            return Err(End::Unauthenticated("its ApiVersions request is malformed".to_owned()));
+            return Err(End::Unauthenticated("the ApiVersions request is malformed".to_owned()));
         };
         self.write(answer).await
     }

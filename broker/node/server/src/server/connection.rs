@@ -131,7 +131,7 @@ impl Connection {
                     }
                 }
                 Some(lease) if lease.has_ended() => {
-                    let expired = End::Said("its SASL session has expired".to_owned());
+                    let expired = End::Said("the SASL session has expired".to_owned());
                     return self.answers.drain().await.err().unwrap_or(expired);
                 }
                 _ => {}

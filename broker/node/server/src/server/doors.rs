@@ -128,7 +128,8 @@ impl Doors {
                 DESCRIPTORS.line(|note| {
                     tracing::warn!(
                         target: "kafka.network.Acceptor",
-                        "{} connections are open, and new ones wait: the process may open no more files; raise ulimit -n{note}",
+                        "New connections must wait: {} connections are open, and the process has reached its limit of \
+                         open files. Raise ulimit -n{note}",
                         self.descriptors_max
                     );
                 });
@@ -182,7 +183,9 @@ impl Doors {
                     });
                 }
                 Err(AddressFull { max }) => {
-                    let reason = format!("its address has {max} connections, the limit of max.connections.per.ip");
+                    let reason = format!(
+                        "the client's address already has {max} connections, the limit set by max.connections.per.ip"
+                    );
                     self.node.counters.clients.refuse(
                         self.node.now(),
                         &info.state.connected,
@@ -239,7 +242,8 @@ impl Doors {
                     FAILED.line(|note| {
                         tracing::error!(
                             target: "kafka.network.Acceptor",
-                            "Error while accepting connection: {error}; new connections wait{note}"
+                            "Error while accepting connection: {error}; new connections must wait. Raise ulimit \
+                             -n{note}"
                         );
                     });
                     tokio::time::sleep(RETRY_ACCEPT).await;

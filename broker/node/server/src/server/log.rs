@@ -52,7 +52,7 @@ impl Limited {
         state.lines += 1;
         Some(match std::mem::take(&mut state.left_out) {
             0 => String::new(),
-            left_out => format!(" ({left_out} lines like this one were left out)"),
+            left_out => format!(" ({left_out} similar lines were suppressed)"),
         })
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn closed(node: &Node, info: &ConnectionInfo, end: &End) {
         End::Said(reason) => (RefusalKind::Protocol, reason.clone()),
         End::Unauthenticated(reason) => (RefusalKind::Authentication, reason.clone()),
         End::Told(Ended::Stalled) => {
-            (RefusalKind::Limit, "it stalled and held memory that others waited for".to_owned())
+            (RefusalKind::Limit, "the connection stalled while holding memory that other connections needed".to_owned())
         }
         End::Told(Ended::MadeRoom) => (RefusalKind::Limit, "max.connections is exceeded".to_owned()),
     };
@@ -99,7 +99,7 @@ fn write_line(peer: SocketAddr, end: &End) {
         End::Told(Ended::Stalled) => TOLD.line(|note| {
             tracing::warn!(
                 target: "kafka.network.Processor",
-                "Closing connection from {peer}: it stood still and held memory that others waited for{note}"
+                "Closing connection from {peer}: it stalled while holding memory that other connections needed{note}"
             );
         }),
         End::Told(Ended::MadeRoom) => TOLD.line(|note| {
@@ -115,9 +115,9 @@ fn write_line(peer: SocketAddr, end: &End) {
 fn protocol(error: &FrameError) -> &'static str {
     let FrameError::Size { size, .. } = error else { return "" };
     match size.to_be_bytes() {
-        [0x16, 3, ..] => "; it looks like TLS on a listener without",
+        [0x16, 3, ..] => "; the client appears to use TLS on a listener without TLS",
         [b'G', b'E', b'T', b' '] | [b'P', b'O', b'S', b'T'] | [b'P', b'U', b'T', b' '] | [b'H', b'E', b'A', b'D'] => {
-            "; it looks like HTTP"
+            "; the client appears to use HTTP"
         }
         _ => "",
     }
@@ -138,7 +138,7 @@ mod tests {
             assert_eq!(limited.at(now).as_deref(), Some(""));
         }
         assert_eq!((limited.at(now), limited.at(now)), (None, None));
-        assert_eq!(limited.at(now + WINDOW).as_deref(), Some(" (2 lines like this one were left out)"));
+        assert_eq!(limited.at(now + WINDOW).as_deref(), Some(" (2 similar lines were suppressed)"));
         assert_eq!(limited.at(now + WINDOW).as_deref(), Some(""));
     }
 
@@ -151,8 +151,8 @@ mod tests {
     #[test]
     fn other_protocols_are_recognised_by_the_length_they_make() {
         let hint = |bytes: [u8; 4]| protocol(&FrameError::Size { size: i32::from_be_bytes(bytes), max: 1 });
-        assert_eq!(hint(*b"GET "), "; it looks like HTTP");
-        assert_eq!(hint([0x16, 3, 1, 2]), "; it looks like TLS on a listener without");
+        assert_eq!(hint(*b"GET "), "; the client appears to use HTTP");
+        assert_eq!(hint([0x16, 3, 1, 2]), "; the client appears to use TLS on a listener without TLS");
         assert_eq!(hint([0xff; 4]), "");
     }
 }

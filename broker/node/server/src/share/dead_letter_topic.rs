@@ -212,7 +212,7 @@ impl DeadLetterTopics {
             submitted.map_err(|error| failed(format!("it cannot be created: {}", errors::name(error.code()))))?
         };
 
-        let row = response.topics.first().ok_or_else(|| failed("CreateTopics has an empty answer"))?;
+        let row = response.topics.first().ok_or_else(|| failed("the CreateTopics response is empty"))?;
         let obstacle = match ResponseError::try_from_code(row.error_code) {
             None => return Ok(()),
             // The task of another partition was faster.
@@ -224,7 +224,7 @@ impl DeadLetterTopics {
     }
 
     async fn produce(&self, leader: i32, (topic_id, index): (Uuid, i32), records: BytesMut) -> Result<(), Failure> {
-        let refused = |reason: String| failed(format!("its partition {index} refuses the letters: {reason}"));
+        let refused = |reason: String| failed(format!("its partition {index} rejected the dead letters: {reason}"));
         if leader == self.node.id && !self.has_authorizer {
             return self.append(topic_id, index, records).await.map_err(|error| refused(error.to_string()));
         }
@@ -237,7 +237,7 @@ impl DeadLetterTopics {
         match row.map_or(Some(ResponseError::UnknownServerError), |row| ResponseError::try_from_code(row.error_code)) {
             None => Ok(()),
             Some(ResponseError::TopicAuthorizationFailed) => {
-                Err((Obstacle::Denied, "the principal of the brokers lacks Write on it".to_owned()))
+                Err((Obstacle::Denied, "the brokers' principal needs the Write permission on it".to_owned()))
             }
             Some(error) => Err(refused(errors::name(error.code()).to_owned())),
         }
@@ -257,7 +257,7 @@ impl DeadLetterTopics {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| failed(error.to_string()))?;
         let answer = self.brokers.ask(broker, R::KEY, version, &body).await;
-        let mut answer = answer.map_err(|error| failed(format!("broker {broker} does not answer: {error}")))?;
+        let mut answer = answer.map_err(|error| failed(format!("broker {broker} did not respond: {error}")))?;
         R::Response::decode(&mut answer, version).map_err(|error| failed(error.to_string()))
     }
 }
@@ -277,7 +277,7 @@ fn check_topic(config: &DeadLetterConfig, exists: bool, settings: &ShareSettings
             format!("its name does not begin with errors.deadletterqueue.topic.name.prefix={prefix}"),
         ))
     } else if exists && !config.group_enable {
-        Err((Obstacle::NotEnabled, "it lacks errors.deadletterqueue.group.enable=true".to_owned()))
+        Err((Obstacle::NotEnabled, "it does not have errors.deadletterqueue.group.enable=true".to_owned()))
     } else if !exists && !settings.deadletterqueue_auto_create_topics_enable {
         Err((Obstacle::Missing, "it does not exist".to_owned()))
     } else {

@@ -280,10 +280,13 @@ impl Fetch<'_> {
             Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => {
                 // A lower offset means that the log start offset has just moved, which wakes the fetch.
                 if wanted.start >= partition.log_start_offset() {
-                    let remedy = "Stop its consumers and run milena share-groups --reset-offsets";
+                    let remedy = "Stop the group's consumers and run milena share-groups --reset-offsets";
                     window.warn(
                         self.shares,
-                        format_args!("it waits for offset {}, which lies beyond the log end. {remedy}", wanted.start),
+                        format_args!(
+                            "the group is waiting for offset {}, which is beyond the log end offset. {remedy}",
+                            wanted.start
+                        ),
                     );
                 }
                 return Ok(Default::default());

@@ -201,7 +201,7 @@ impl SharePartition {
             self.warn(
                 shares,
                 format_args!(
-                    "its offsets from {from} to {} were deleted before it had finished them",
+                    "offsets {from} to {} were deleted before the group had processed them",
                     log_start_offset - 1
                 ),
             );
@@ -400,7 +400,8 @@ impl SharePartition {
                     (milena_protocol::kafka_uuid::encode(self.key.topic_id), failure.message.as_deref());
                 tracing::info!(
                     target: LOGGER,
-                    "the share coordinator refuses the state of {group:?} for {topic_id}-{partition}, and it is read again: {}",
+                    "The share coordinator rejected the state of share group {group:?} for {topic_id}-{partition}; \
+                     reloading the state: {}",
                     reason.unwrap_or("no reason was given")
                 );
                 state.window = None;

@@ -87,8 +87,9 @@ pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), 
     if has(RELEASING)?
         || (has(crate::kafka_guard::RELEASED)? && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded))
     {
-        let reason = format!("The release of {} to Apache Kafka has begun", home.display());
-        let remedy = "Run \"milena storage release\" on all nodes until it ends. Kafka or Milena may start afterwards";
+        let reason = format!("The release of {} to Apache Kafka has begun but is not finished", home.display());
+        let remedy =
+            "Run \"milena storage release\" on all nodes until it completes. Then you can start Kafka or Milena";
         return Err(Refusal::new(reason, remedy).into());
     }
 
@@ -96,17 +97,20 @@ pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), 
     if let Some(dir) = config.log_dirs.iter().chain([home]).find(has_waited)
         && has(kraft::DIRECTORY)?
     {
-        let reason =
-            format!("An earlier start did not find the metadata of Apache Kafka, and left files in {}", dir.display());
-        return Err(Refusal::new(reason, format!("Remove {METADATA_DIRECTORY} and {LOST} there")).into());
+        let reason = format!(
+            "An earlier startup did not find the metadata of Apache Kafka, and left files in {}",
+            dir.display()
+        );
+        return Err(Refusal::new(reason, format!("Remove {METADATA_DIRECTORY} and {LOST} from that directory")).into());
     }
     Ok(())
 }
 
 fn gone_nodes(config: &ServerConfig) -> Result<BTreeSet<i32>, Error> {
     let ids = config.static_config.get(GONE_NODES).map_or("", String::as_str).split(',').map(str::trim);
-    let parse =
-        |id: &str| id.parse().map_err(|_| format!("{GONE_NODES} must list node ids, and {id:?} is none").into());
+    let parse = |id: &str| {
+        id.parse().map_err(|_| format!("{GONE_NODES} must list node ids, but {id:?} is not a node id").into())
+    };
     ids.filter(|id| !id.is_empty()).map(parse).collect()
 }
 

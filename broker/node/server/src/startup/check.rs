@@ -18,13 +18,14 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     check_security(config.clone())?;
     if disk.read_dir(&config.metadata_log_dir).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
         let dir = config.metadata_log_dir.display();
-        tracing::warn!("The log dirs are not checked, since this user may not read {dir}");
+        tracing::warn!("The log dirs are not checked, because this user has no permission to read {dir}");
         return Ok(());
     }
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
     if adoption::source_at_start(&config, &*disk)?.is_some() {
         tracing::warn!(
-            "A start adopts the directories of Apache Kafka. \"milena storage adopt --dry-run\" checks them"
+            "At startup, Milena will adopt the directories of Apache Kafka. Check them with \"milena storage adopt \
+             --dry-run\""
         );
         return Ok(());
     }

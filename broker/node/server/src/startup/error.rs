@@ -22,11 +22,13 @@ pub enum StartError {
     #[error(transparent)]
     Tls(#[from] milena_config::ConfigError),
     /// The client of the remote store cannot be made.
-    #[error("the store of tiered storage cannot be used: {0}")]
+    #[error("the object store for tiered storage cannot be used: {0}")]
     Store(#[from] milena_object_store::StoreError),
     /// This topic is tiered, and the broker has no store.
     #[error(
-        "You have to delete all topics with the property remote.storage.enable=true before disabling tiered storage cluster-wide. {0} is such a topic: give this broker remote.log.storage.system.enable=true and the store of the others"
+        "You have to delete all topics with the property remote.storage.enable=true before disabling tiered storage \
+         cluster-wide. {0} is such a topic: configure this broker with remote.log.storage.system.enable=true and the \
+         same object store as the other brokers"
     )]
     NoStore(String),
     /// A disk failed.
@@ -59,11 +61,12 @@ pub enum StartError {
     },
     /// The metadata of an Apache Kafka lies where it cannot be adopted.
     #[error(
-        "{0} holds the metadata log of an Apache Kafka (__cluster_metadata-0); it was left untouched. To adopt it, give metadata.log.dir and the order of log.dirs the values that Kafka had. Otherwise choose another log.dirs"
+        "{0} contains an Apache Kafka metadata log (__cluster_metadata-0); nothing was changed. To adopt it, set \
+         metadata.log.dir and the order of log.dirs as they were for Kafka. Otherwise set log.dirs to other directories"
     )]
     KafkaMetadata(String),
     /// The directories of an Apache Kafka cannot be adopted.
-    #[error("{dir} holds the metadata log of an Apache Kafka or its partitions, and the adoption is refused: {reason}")]
+    #[error("{dir} contains an Apache Kafka metadata log or partitions, and cannot be adopted: {reason}")]
     Adoption {
         /// The metadata log dir.
         dir: String,
@@ -78,7 +81,8 @@ pub enum StartError {
     Moving(milena_controller::adoption::Error),
     /// The metadata log lies in a log dir that is not the configured one: starting would make an empty cluster.
     #[error(
-        "{found} holds this node's metadata log, but {expected} is configured to (the first of log.dirs, or metadata.log.dir). Was the order of log.dirs changed? Nothing was touched"
+        "{found} contains this node's metadata log, but the configuration expects it in {expected} (the first of \
+         log.dirs, or metadata.log.dir); nothing was changed. Check whether the order of log.dirs has changed"
     )]
     MetadataElsewhere {
         /// The log dir that has it.
@@ -88,7 +92,9 @@ pub enum StartError {
     },
     /// Partitions of a cluster whose metadata is gone: starting would make an empty cluster beside them.
     #[error(
-        "{dir} holds partitions (such as {example}) and a meta.properties, but no log dir holds the metadata log that says what they are; nothing was touched. Bring the log dir with the metadata log back. To begin without these partitions, keep them and name a new directory in log.dirs"
+        "{dir} contains partitions (such as {example}) and a meta.properties, but no log dir contains the metadata log \
+         that describes them; nothing was changed. Mount or restore the log dir with the metadata log. To start \
+         without these partitions, keep them and set log.dirs to a new directory"
     )]
     MetadataMissing {
         /// The log dir.
@@ -98,7 +104,10 @@ pub enum StartError {
     },
     /// Partitions of a cluster that kept its metadata in ZooKeeper.
     #[error(
-        "{0} holds partitions of a Kafka that kept its topics in ZooKeeper (version=0 in meta.properties); nothing was touched. To adopt them, keep zookeeper.connect in the file, set adoption.from.zookeeper=true on every broker, and stop all Kafkas. There is no way back to ZooKeeper: \"milena storage release\" leads only to Kafka 4.3 with KRaft"
+        "{0} contains partitions of a ZooKeeper-based Kafka cluster (version=0 in meta.properties); nothing was \
+         changed. To adopt them, keep zookeeper.connect in the configuration file, set adoption.from.zookeeper=true on \
+         every broker, and stop all Kafka brokers. There is no rollback to ZooKeeper: \"milena storage release\" \
+         supports only Kafka 4.3 with KRaft"
     )]
     OfZooKeeper(String),
     /// Two log dirs are copies of each other.
@@ -112,7 +121,10 @@ pub enum StartError {
         other: String,
     },
     /// One partition lies in two log dirs.
-    #[error("{partition} lies in {one} and in {other}; only one of them can be right. Move the other away")]
+    #[error(
+        "{partition} exists in both {one} and {other}, and only one copy can be correct. Move the wrong copy out of \
+         the log dirs"
+    )]
     DuplicatePartition {
         /// The partition.
         partition: String,
@@ -123,7 +135,9 @@ pub enum StartError {
     },
     /// A new controller of a dynamic quorum does not know how that begins.
     #[error(
-        "controller.quorum.bootstrap.servers names several controllers and the metadata log dir is not formatted; nothing was touched. Mount its disk, or run \"milena storage format -t <cluster id> -c <this file>\" with --initial-controllers, --standalone or --no-initial-controllers first"
+        "controller.quorum.bootstrap.servers lists several controllers, but the metadata log dir is not formatted; \
+         nothing was changed. Mount its disk, or first run \"milena storage format -t <cluster id> -c <this file>\" \
+         with --initial-controllers, --standalone or --no-initial-controllers"
     )]
     Unformatted,
     /// `milena storage format` wrote something else.
@@ -139,10 +153,11 @@ pub enum StartError {
     Meeting(#[from] milena_zookeeper::Error),
     /// A new node of several cannot find the others. Each would begin a cluster of its own.
     #[error(
-        "{source}. This new node needs it to find the other nodes, which {company} implies. Start ZooKeeper, or Milena's \
-         zookeeper-server-start.sh if all nodes run on this machine. A single broker needs 1 for its replication factors \
-         and minimum in-sync replicas, and at most one ZooKeeper. To form a new cluster without ZooKeeper, add these \
-         lines to the file of each node: {lines}"
+        "{source}. This new node needs ZooKeeper to find the other nodes, because {company} implies a cluster of \
+         several nodes. Start ZooKeeper, or Milena's zookeeper-server-start.sh if all nodes run on this machine. For a \
+         single broker, set the replication factors and minimum in-sync replicas to 1, and list at most one ZooKeeper \
+         server. To form a new cluster without ZooKeeper, add these lines to the configuration file of each node: \
+         {lines}"
     )]
     NoMeetingPoint {
         /// Why ZooKeeper is of no use.
@@ -153,7 +168,7 @@ pub enum StartError {
         lines: String,
     },
     /// The roster may list this node, so it must not begin a cluster of its own.
-    #[error("this node has begun to meet the others in ZooKeeper and cannot finish: {0}")]
+    #[error("this node began to form or join a cluster through ZooKeeper and cannot finish: {0}")]
     UnfinishedMeeting(milena_zookeeper::Error),
     /// The file with the result of the meeting cannot be read or written.
     #[error("cannot use {}: {source}", path.display())]
@@ -171,7 +186,8 @@ pub enum StartError {
     Refused(String),
     /// Another broker is alive under this one's id.
     #[error(
-        "another broker with node.id={0} is running in this cluster. Stop it first, or give this one an id of its own"
+        "another broker with node.id={0} is running in this cluster. Stop it first, or give this broker a different \
+         node.id"
     )]
     DuplicateBroker(i32),
     /// The controller did not accept this broker.

@@ -99,7 +99,8 @@ pub(super) async fn open(
         if (is_formatted || has_run) && dir.meta_properties().is_none() {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "{} has no meta.properties, and becomes a new log dir. If a disk should be mounted there, stop the broker and mount it",
+                "{} has no meta.properties, so it is used as a new log dir. If a disk should be mounted there, stop \
+                 the broker and mount the disk",
                 path.display()
             );
         }
@@ -118,12 +119,16 @@ pub(super) async fn open(
         }
     }
     for damage in found.iter().filter_map(|found| found.dir.as_ref()).flat_map(|(dir, _)| dir.damaged_checkpoints()) {
-        tracing::warn!(target: "kafka.log.LogManager", "{damage}; what it said is taken from the logs");
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "{damage}; its contents are rebuilt from the logs. Check the disk"
+        );
     }
     for (path, error) in &unusable {
         tracing::error!(
             target: "kafka.log.LogManager",
-            "Failed to create or validate data directory {}: it is offline until the next start: {error}", path.display()
+            "Failed to create or validate data directory {}: it is offline until the next restart: {error}",
+            path.display()
         );
     }
     if is_home_separate && separate_home.is_none() {
@@ -149,8 +154,8 @@ pub(super) async fn open(
     if has_lost_metadata {
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "This node has partitions, and no metadata log in {}. It waits for that of the other controllers. If it should \
-             have its own, check metadata.log.dir and the mounts",
+            "This node has partitions, but no metadata log in {}. Waiting for the metadata from the other controllers. \
+             If this node should have its own metadata log, check metadata.log.dir and the mounts",
             config.metadata_log_dir.display()
         );
         disk.replace(&config.metadata_log_dir.join(LOST), b"")?;
@@ -169,7 +174,10 @@ pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result
     for path in config.log_dirs.iter().filter(|path| !is_missing(path)) {
         // The broker may run as another user.
         if disk.read_dir(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
-            tracing::warn!("The log dirs are not checked, since this user may not read {}", path.display());
+            tracing::warn!(
+                "The log dirs are not checked, because this user has no permission to read {}",
+                path.display()
+            );
             return Ok(());
         }
         match open_readable(disk, Descriptors::new(1, 0), path) {
@@ -254,7 +262,8 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
         }
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "{} was left by an Apache Kafka that was started on this broker's log dir. It is not read and may be removed",
+            "{} was left by an Apache Kafka process that was started on this broker's log dir. Milena does not read \
+             it, and you can remove it",
             of_kafka.path.display()
         );
     }

@@ -63,15 +63,19 @@ impl Meeting {
             if note.is_none() && zookeeper.is_some() {
                 tracing::warn!(
                     target: LOG,
-                    "zookeeper.connect is ignored, since the log dirs were formatted without ZooKeeper. Only new nodes \
-                     meet there and form a cluster"
+                    "zookeeper.connect is ignored, because the log dirs were formatted without ZooKeeper. Only new \
+                     nodes use ZooKeeper to form a cluster"
                 );
             }
             return Ok(note.map(|note| Self { file, note, point: None }));
         }
 
         let Some(zookeeper) = zookeeper else { return Ok(None) };
-        tracing::info!(target: LOG, "This new node looks for the others in ZooKeeper at {}", zookeeper.connect);
+        tracing::info!(
+            target: LOG,
+            "This new node is looking for the other nodes in ZooKeeper at {}",
+            zookeeper.connect
+        );
         let mut point = match (reach(zookeeper).await, &zookeeper.company) {
             (Ok(point), _) => point,
             (Err(error @ Error::KafkaRuns { .. }), _) => return Err(error.into()),
@@ -82,8 +86,9 @@ impl Meeting {
             (Err(error), None) => {
                 tracing::warn!(
                     target: LOG,
-                    "{error}. This node starts as a cluster of its own and stays one. If it is one of several, stop it, \
-                     start ZooKeeper, and start it with a new directory in log.dirs. Its records stay in the old one"
+                    "{error}. This node starts as a separate single-node cluster and will not join another cluster. If \
+                     it should be one of several nodes, stop it, start ZooKeeper, and restart the node with a new \
+                     directory in log.dirs. Its records stay in the old directory"
                 );
                 return Ok(None);
             }
@@ -91,7 +96,7 @@ impl Meeting {
 
         if !config.is_node_id_set {
             config.take_node_id(point.generate_id().await?);
-            tracing::info!(target: LOG, "This node has no broker.id, and takes {}", config.node_id);
+            tracing::info!(target: LOG, "This node has no broker.id, so it uses the generated id {}", config.node_id);
         }
         let own_ip = milena_replica::env::blocking(|| address::own_ip_towards(&point.server().host))?;
         let note = Note { own_ip, port: None, security: None, roster: None, has_had_log: false };
@@ -127,10 +132,10 @@ impl Meeting {
             let newcomer =
                 Newcomer { member: me.clone(), cluster_id, random_cluster_id: kafka_uuid::encode(random_uuid()) };
             let (entered_at, roster) = enter(zookeeper, point, &newcomer).await?;
-            let verb = if roster.founder == me.directory_id { "founds" } else { "joins" };
+            let verb = if roster.founder == me.directory_id { "creates" } else { "joins" };
             tracing::info!(
                 target: LOG,
-                "Node {} {verb} the cluster {}; its controller is at {} and its roster is {}",
+                "Node {} {verb} the cluster {}; its controller is at {} and its roster (the list of nodes) is {}",
                 me.node_id, roster.cluster_id, me.controller, entered_at.place()
             );
             (point, note.roster) = (Some(entered_at), Some(roster));

@@ -58,9 +58,10 @@ pub(super) async fn give_up_metadata(controller: &Controller, disk: &dyn Disk, d
     let place = set_metadata_aside(disk, dir).map_err(std::io::Error::other)?;
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
-        "This broker's metadata, up to offset {}, contradicts that of the active controller, which has probably been restored \
-         from a backup. The broker takes the controller's metadata, and keeps its own in {}. Without \"milena storage \
-         recover\", a restored controller gives out producer ids and leader epochs a second time",
+        "This broker's metadata, up to offset {}, conflicts with the metadata of the active controller, which was \
+         probably restored from a backup. The broker switches to the controller's metadata, and keeps its old metadata \
+         in {}. Without \"milena storage recover\", a restored controller reuses producer ids and leader epochs. See \
+         docs/recovery.md",
         image.offset,
         place.display()
     );
@@ -130,7 +131,10 @@ pub(super) async fn register(
             }
             Err(_) if is_duplicate => return Err(StartError::DuplicateBroker(config.node_id)),
             Err(_) if Instant::now() >= deadline && controller.was_receiving(began) => {
-                tracing::info!(target: "kafka.server.BrokerLifecycleManager", "The metadata is still arriving");
+                tracing::info!(
+                    target: "kafka.server.BrokerLifecycleManager",
+                    "Still receiving metadata from the controller"
+                );
                 began = Instant::now();
             }
             Err(error) => {
@@ -153,7 +157,7 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
         StartError::Registration(node.controller.failure().map_or_else(|| what.to_owned(), |it| it.to_string()))
     };
     if !reports::told_at_start(node).await {
-        return Err(failed("the controller did not take the report about the logs"));
+        return Err(failed("the controller did not accept this broker's report about its logs"));
     }
 
     let deadline = Instant::now() + node.quorum.registration_timeout;

@@ -54,7 +54,7 @@ pub(super) fn warn_of_own_certificates(config: &ServerConfig) {
         if (is_served || listener.tls.settings().requires_client_certificate())
             && let Err(error) = listener.tls.configs().and_then(|it| it.check_own_certificate(host.as_deref()))
         {
-            tracing::warn!("Other nodes will refuse the certificate of the listener {name}: {error}");
+            tracing::warn!("Other nodes will reject the certificate of the listener {name}: {error}");
         }
     }
 }
@@ -101,7 +101,7 @@ pub(super) fn of_controller(
         assert_eq!(secured_by, (protocol.uses_tls(), protocol.uses_sasl()), "{name} must be served as {protocol}");
         if is_open(&access) && (protocol.uses_tls() || clients_authenticate(config)) {
             tracing::warn!(
-                "The listener {name} lets anybody speak as a node: use SASL or ssl.client.auth=required on it"
+                "The listener {name} lets any client act as a cluster node: use SASL or ssl.client.auth=required on it"
             );
         }
         controller.listeners.push(ListenAddress { hosts: bound_hosts(config, bind), port: *port, access });
@@ -130,7 +130,9 @@ fn connector(
     let login = match protocol.uses_sasl().then(|| login(config, listener, mechanism_key)).transpose() {
         // The JAAS configuration of a lone node often names only its clients.
         Err(error) if !config.is_one_of_several() => {
-            tracing::warn!("This node could not connect to the listener {listener} of another one: {error}");
+            tracing::warn!(
+                "This node would not be able to connect to the listener {listener} of another node: {error}"
+            );
             None
         }
         login => login?,

@@ -40,10 +40,11 @@ fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, Refusal> {
     let alter = OnCluster::listed(Alter);
     let bytes_max = if alter.allows(context) { BODY_BYTES_MAX } else { DESCRIBE_BYTES_MAX };
     let request = if body.len() > bytes_max {
-        Err(format!("the request has more than {BODY_BYTES_MAX} bytes"))
+        Err(format!("the request is larger than {BODY_BYTES_MAX} bytes"))
     } else {
         // The text of the error would quote the body.
-        serde_json::from_slice::<Request>(body).map_err(|_| "the request is no JSON that this broker knows".to_owned())
+        serde_json::from_slice::<Request>(body)
+            .map_err(|_| "the request is not JSON in a format that this broker supports".to_owned())
     };
 
     let is_description = matches!(request, Ok(Request::DescribeClusterMirrors { .. }));
@@ -60,34 +61,37 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
     operations::check_version(node).await?;
     let (mirror, what) = match request {
         Request::CreateClusterMirror { mirror, config } => {
-            let what = format!("created it with {}", servers(&config));
+            let what = format!("created the mirror with {}", servers(&config));
             operations::create(node, checked(&mirror)?, config).await?;
             (mirror, what)
         }
         Request::AlterClusterMirror { mirror, config } => {
-            let what = format!("altered it with {}", servers(&config));
+            let what = format!("altered the mirror with {}", servers(&config));
             operations::alter(node, checked(&mirror)?, config).await?;
             (mirror, what)
         }
         Request::DeleteClusterMirror { mirror } => {
             operations::delete(node, checked(&mirror)?).await?;
-            (mirror, "deleted it".to_owned())
+            (mirror, "deleted the mirror".to_owned())
         }
         Request::StartMirrorTopics { mirror, include, exclude } => {
             operations::start(node, checked(&mirror)?, &include, &exclude).await?;
-            (mirror, format!("started the topics {include:?} without {exclude:?}"))
+            (mirror, format!("started mirroring the topics {include:?}, excluding {exclude:?}"))
         }
         Request::ChangeMirrorTopics { mirror, topics: patterns, change } => {
             let may_describe = |topic: &str| OnTopic::listed(Describe).allows(context, topic);
             topics = operations::change(node, checked(&mirror)?, &patterns, change, may_describe).await?;
-            (mirror, format!("applied {change:?} to {} topics of {patterns:?}", topics.len()))
+            (mirror, format!("applied {change:?} to {} topics that match {patterns:?}", topics.len()))
         }
         Request::FailDivergedTopics { mirror, topics: names } => {
             if !names.iter().all(|topic| OnTopic::listed(Describe).allows(context, topic.as_str())) {
-                return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, "you lack Describe on a topic"));
+                return Err(Refusal::new(
+                    ResponseError::TopicAuthorizationFailed,
+                    "you need the Describe permission on each of the topics",
+                ));
             }
             operations::fail_diverged(node, checked(&mirror)?, &names).await?;
-            (mirror, format!("closed the diverged topics {names:?} for their recovery"))
+            (mirror, format!("marked the diverged topics {names:?} as failed so that they can be recovered"))
         }
         Request::RefreshClusterMirror { mirror } => {
             let may_see = |trouble: &Trouble| shows_trouble(context, trouble);
@@ -99,7 +103,7 @@ async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>,
 
     let principal = context.connection.principal.as_str().escape_debug().to_string();
     let address = context.connection.peer.ip().to_canonical();
-    tracing::info!(target: LOGGER, "Mirror {mirror}: {principal} from {address} has {what:.1000}");
+    tracing::info!(target: LOGGER, "Mirror {mirror}: {principal} from {address} {what:.1000}");
     Ok(topics)
 }
 

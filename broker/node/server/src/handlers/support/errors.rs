@@ -66,7 +66,10 @@ pub(crate) fn code_of(error: &PartitionError) -> ResponseError {
             ResponseError::KafkaStorageError
         }
         PartitionError::Storage(error) => {
-            tracing::error!(target: "kafka.server.ReplicaManager", "a request failed in the log of a partition: {error}");
+            tracing::error!(
+                target: "kafka.server.ReplicaManager",
+                "A request failed with a storage error in a partition's log: {error}"
+            );
             ResponseError::KafkaStorageError
         }
     }

@@ -102,18 +102,28 @@ async fn replica_check(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, Re
 }
 
 async fn verify_partition(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, (ResponseError, String)> {
-    OnCluster::listed(Alter).check(context).map_err(|error| (error, "You lack Alter on the cluster.".to_owned()))?;
+    OnCluster::listed(Alter)
+        .check(context)
+        .map_err(|error| (error, "You need the Alter permission on the cluster.".to_owned()))?;
     let request = serde_json::from_slice::<verification::Request>(body);
-    let request = request
-        .map_err(|_| (ResponseError::InvalidRequest, "The request is no JSON that this broker knows.".to_owned()))?;
+    let request = request.map_err(|_| {
+        (ResponseError::InvalidRequest, "The request is not JSON in a format that this broker supports.".to_owned())
+    })?;
     if !OnTopic::listed(Describe).allows(context, &request.topic) {
-        return Err((ResponseError::TopicAuthorizationFailed, "You lack Describe on the topic.".to_owned()));
+        return Err((
+            ResponseError::TopicAuthorizationFailed,
+            "You need the Describe permission on the topic.".to_owned(),
+        ));
     }
 
     let verification = context.node.scrubber.verify_for_client(&request).await?;
     if let Some(broker) = request.prefer.filter(|_| verification.is_some()) {
         let (principal, topic) = (context.connection.principal.as_str().escape_debug(), &request.topic);
-        tracing::info!(target: "kafka.log.LogScrubber", "{principal} has preferred broker {broker} for {topic}-{}", request.partition);
+        tracing::info!(
+            target: "kafka.log.LogScrubber",
+            "{principal} chose broker {broker} as the correct replica of {topic}-{}",
+            request.partition
+        );
     }
     serde_json::to_vec(&verification).map_err(|error| (ResponseError::UnknownServerError, error.to_string()))
 }

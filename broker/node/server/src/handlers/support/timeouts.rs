@@ -31,7 +31,10 @@ pub(crate) async fn with_timeout<R: HasOutcome, F: Future<Output = Result<R, Res
     let first_error = |response: R| response.outcome().errors.first().map(|(code, _)| *code);
     if let Some(code) = result.map_or_else(|error| Some(error.code()), first_error) {
         let error = milena_protocol::errors::name(code);
-        tracing::info!(target: "kafka.server.KafkaApis", "{api} failed with {error}. Its client set no timeout, and is not told");
+        tracing::info!(
+            target: "kafka.server.KafkaApis",
+            "{api} failed with {error}. The client set no timeout, so it did not wait for this result"
+        );
     }
     Err(ResponseError::RequestTimedOut)
 }

@@ -298,7 +298,11 @@ impl Fetcher {
 
     fn on_broken(&mut self, error: &SourceError, all: [&Questions<'_>; 3]) {
         if !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(target: LOGGER, "Mirror {} cannot fetch, and will try again: {error}", self.shared.link.name);
+            tracing::warn!(
+                target: LOGGER,
+                "Mirror {} cannot fetch from the source; retrying: {error}",
+                self.shared.link.name
+            );
         }
         self.session.reset();
         for questions in all {

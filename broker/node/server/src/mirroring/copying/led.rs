@@ -116,7 +116,8 @@ impl Led {
         for Transaction { producer_id, producer_epoch, first_offset } in &aborted {
             tracing::warn!(
                 target: LOGGER,
-                "Mirror {} has aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}, from offset {first_offset} on",
+                "Mirror {} aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}, \
+                 which starts at offset {first_offset}",
                 link.name,
                 self.partition.topic_partition
             );

@@ -73,7 +73,11 @@ async fn fail(link: &Link, mut failures: Vec<Failure>) -> bool {
         }
     }
     for (_, reason) in &reasons {
-        tracing::error!(target: LOGGER, "Mirror {} has stopped copying a topic, and keeps its records: {reason}", link.name);
+        tracing::error!(
+            target: LOGGER,
+            "Mirror {} has stopped copying a topic; the records copied so far are kept: {reason}",
+            link.name
+        );
     }
     // An operator may resume the topic before the next look sees it as failed.
     for failure in failures {
@@ -94,7 +98,7 @@ async fn submit(link: &Link, change: MirrorChange) -> bool {
         Err(error) => Some(error.to_string()),
     };
     if let Some(error) = &error {
-        tracing::info!(target: LOGGER, "Mirror {} cannot report to the controller, and will try again: {error}", link.name);
+        tracing::info!(target: LOGGER, "Mirror {} cannot report to the controller; retrying: {error}", link.name);
     }
     error.is_none()
 }

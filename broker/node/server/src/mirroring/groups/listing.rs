@@ -20,7 +20,8 @@ use crate::mirroring::Link;
 pub(super) const BROKERS_AT_ONCE: usize = 16;
 /// Maximum memory for the names of one round, and for its offsets.
 pub(super) const BYTES_MAX: usize = 256 << 20;
-pub(super) const TOO_MANY: &str = "the source has too many. Leave some groups out with mirror.groups.exclude";
+pub(super) const TOO_MANY: &str =
+    "the source has too many groups or offsets. Exclude some groups with mirror.groups.exclude";
 /// The last version of FindCoordinator that names one group.
 const SINGLE_KEY: i16 = 3;
 
@@ -81,7 +82,9 @@ async fn list_into(
             Ok(true)
         }
         all if all == Coordinators::of(&describe().await?) => Ok(false),
-        Coordinators::All(_) => Err("a coordinator of the source has moved while its groups were listed".to_owned()),
+        Coordinators::All(_) => {
+            Err("a group coordinator of the source moved while the groups were being listed".to_owned())
+        }
     }
 }
 
@@ -90,7 +93,7 @@ async fn list_at(link: &Link, coordinator: i32) -> Result<(Vec<Listed>, bool), S
     let answer = link.source.ask(Some(coordinator), |_| ListGroupsRequest::default()).await;
     let answer = answer.map_err(|error| error.to_string())?;
     if let Some(error) = ResponseError::try_from_code(answer.error_code) {
-        return Err(format!("broker {coordinator} of the source does not list its groups: {error}"));
+        return Err(format!("broker {coordinator} of the source failed to list its groups: {error}"));
     }
 
     let config = &link.node.config;

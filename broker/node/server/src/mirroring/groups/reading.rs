@@ -82,9 +82,10 @@ impl Reader<'_> {
                     }
                     Err(ResponseError::GroupAuthorizationFailed) => self.troubles.of_group(
                         name,
-                        "the mirror's user lacks Describe on it at the source. Grant that, or add it to mirror.groups.exclude",
+                        "the mirror's user needs the Describe permission on the group at the source. Grant it, or add \
+                         the group to mirror.groups.exclude",
                     ),
-                    Err(error) => self.troubles.of_group(name, format_args!("the source answers {error}")),
+                    Err(error) => self.troubles.of_group(name, format_args!("the source returned {error}")),
                 }
             }
         }

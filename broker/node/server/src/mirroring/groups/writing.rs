@@ -30,15 +30,22 @@ pub(super) async fn write(
     } else if node.check_share_groups().is_ok() && node.coordinators.share_states.is_stored {
         Box::pin(set_start_offsets(node, name, steps)).await.map_err(|failure| failure.error)
     } else {
-        return Err("share groups are off here. Turn them on, or add it to mirror.groups.exclude".to_owned());
+        return Err(
+            "share groups are disabled in this cluster. Enable them, or add the group to mirror.groups.exclude"
+                .to_owned(),
+        );
     };
 
     copied.map_err(|error| match error {
         ResponseError::GroupIdNotFound => {
-            "a group of another type has its name here. Delete that, or add it to mirror.groups.exclude".to_owned()
+            "this cluster has a group of another type with the same name. Delete that group, or add the name to \
+             mirror.groups.exclude"
+                .to_owned()
         }
-        ResponseError::OffsetMetadataTooLarge => "their metadata exceeds offset.metadata.max.bytes here".to_owned(),
-        error => format!("its coordinator here answers {error}"),
+        ResponseError::OffsetMetadataTooLarge => {
+            "the offset metadata exceeds offset.metadata.max.bytes in this cluster".to_owned()
+        }
+        error => format!("the group's coordinator in this cluster returned {error}"),
     })
 }
 

@@ -76,11 +76,14 @@ impl Peer {
 
     pub(super) fn of_other_cluster(&self, found: &str, expected: &str) -> SourceError {
         let (found, expected, key) = (line(found), line(expected), self.key());
-        self.refused(&format!("has the cluster id {found}, but the mirror follows {expected}: check {key}"))
+        self.refused(&format!("has the cluster id {found}, but the mirror expects {expected}: check {key}"))
     }
 
     pub(super) fn of_controller(&self) -> SourceError {
-        self.refused(&format!("does not serve Metadata, so it may be the port of a controller: check {}", self.key()))
+        self.refused(&format!(
+            "does not support Metadata requests, so this may be a controller's port: check {}",
+            self.key()
+        ))
     }
 
     pub(super) fn failed(&self, step: Step, error: &RequestError) -> SourceError {
@@ -90,10 +93,10 @@ impl Peer {
                 None => self.breakage(step, cause),
             },
             RequestError::Unsupported(reason) => {
-                return self.error(Kind::Unsupported, &format!("lacks a request: {reason}"));
+                return self.error(Kind::Unsupported, &format!("does not support a required request: {reason}"));
             }
             RequestError::OtherAnswer | RequestError::Unreadable(_) => {
-                format!("does not answer as Kafka does ({}): check {}", line(&error.to_string()), self.key())
+                format!("sent an invalid Kafka response ({}): check {}", line(&error.to_string()), self.key())
             }
         };
         self.error(if self.broker.is_some() { Kind::NoAnswerOfBroker } else { Kind::NoAnswer }, &what)
@@ -106,19 +109,23 @@ impl Peer {
         let (text, key) = (line(&cause.to_string()), self.key());
         match step {
             Step::Greeting { has_tls: true } if is_rejected => format!(
-                "ends the connection at its start ({text}): if that port has no TLS, correct security.protocol; \
-                 if it demands a client certificate, set ssl.keystore.location"
+                "closed the connection during the handshake ({text}): if that port does not use TLS, correct \
+                 security.protocol; if it requires a client certificate, set ssl.keystore.location"
             ),
             Step::Greeting { has_tls: false } if is_rejected => format!(
-                "ends the connection at its start ({text}): if that port has TLS, set security.protocol to SSL or \
-                 SASL_SSL; otherwise check {key}"
+                "closed the connection during the handshake ({text}): if that port uses TLS, set security.protocol to \
+                 SSL or SASL_SSL; otherwise check {key}"
             ),
-            Step::Greeting { .. } => format!("cannot be reached ({text}): check {key}, and the firewalls between"),
-            Step::FirstWithoutSasl if is_rejected => "ends the connection at the first request: if that port demands \
-                SASL, set security.protocol to SASL_PLAINTEXT or SASL_SSL"
-                .to_owned(),
-            _ if cause.kind() == TimedOut => "does not answer within request.timeout.ms".to_owned(),
-            _ => format!("has ended the connection ({text})"),
+            Step::Greeting { .. } => {
+                format!("cannot be reached ({text}): check {key} and any firewalls between the clusters")
+            }
+            Step::FirstWithoutSasl if is_rejected => {
+                "closed the connection at the first request: if that port requires SASL, set security.protocol to \
+                 SASL_PLAINTEXT or SASL_SSL"
+                    .to_owned()
+            }
+            _ if cause.kind() == TimedOut => "did not respond within request.timeout.ms".to_owned(),
+            _ => format!("closed the connection ({text})"),
         }
     }
 
@@ -148,8 +155,14 @@ fn refusal(cause: &io::Error) -> Option<String> {
         let reason = failure.to_string();
         let cures = [
             ("does not speak TLS", "set security.protocol to PLAINTEXT or SASL_PLAINTEXT"),
-            ("No name matching", "use a name of the certificate, or see ssl.endpoint.identification.algorithm"),
-            ("the certificate of", "ssl.truststore.location must have the authority of a valid certificate"),
+            (
+                "No name matching",
+                "use a host name that the certificate contains, or see ssl.endpoint.identification.algorithm",
+            ),
+            (
+                "the certificate of",
+                "the certificate must be valid, and ssl.truststore.location must contain its certificate authority",
+            ),
         ];
         let cure = cures.into_iter().find(|(words, _)| reason.contains(words)).map(|(_, cure)| cure);
         (reason, cure.unwrap_or("check ssl.keystore.location, ssl.truststore.location and ssl.enabled.protocols"))
@@ -157,12 +170,12 @@ fn refusal(cause: &io::Error) -> Option<String> {
         let refusal = cause.get_ref()?.downcast_ref::<ClientError>()?;
         let cure = match refusal {
             ClientError::UnsupportedMechanism(_) => "correct sasl.mechanism",
-            ClientError::IllegalState(_) => "if that port has no SASL, correct security.protocol",
+            ClientError::IllegalState(_) => "if that port does not use SASL, correct security.protocol",
             ClientError::Failed(_) => "check the credentials in sasl.jaas.config and the other sasl.* keys",
         };
         (refusal.to_string(), cure)
     };
-    Some(format!("fails the authentication ({}): {cure}", line(&reason)))
+    Some(format!("failed authentication ({}): {cure}", line(&reason)))
 }
 
 /// The beginning of the first line. Later lines of an error of AWS may repeat the signed request.

@@ -71,13 +71,15 @@ impl Keys {
         let is_read = |key: &str| ["bootstrap.", "security.", "ssl.", "sasl."].iter().any(|it| key.starts_with(it));
         for (key, value) in &self.config.0 {
             if is_read(key) && providers::is_reference(value) && keys.get(key) == Some(value) {
-                return Err(format!("{key} cannot be a reference: only credentials, keys and certificates can"));
+                return Err(format!(
+                    "{key} cannot be a config provider reference: only credentials, private keys and certificates can"
+                ));
             }
         }
 
         let servers = self.text("bootstrap.servers").ok_or("a mirror needs bootstrap.servers")?;
         if servers.contains('@') {
-            return Err("bootstrap.servers takes only host:port: put credentials into sasl.jaas.config".to_owned());
+            return Err("bootstrap.servers accepts only host:port: put credentials into sasl.jaas.config".to_owned());
         }
         let bootstrap = addresses(servers)?;
         let client_id = self.text("client.id").map_or_else(|| format!("milena-mirror-{}", self.mirror), str::to_owned);
@@ -148,15 +150,17 @@ impl Grants for Keys {
             return Err(format!("start every broker with {NODE_CREDENTIALS}=true"));
         }
         if !self.verifies_hosts_publicly() {
-            return Err("use those of the node with security.protocol=SASL_SSL, without a truststore and without \
-                        an empty ssl.endpoint.identification.algorithm"
-                .to_owned());
+            return Err(
+                "use the node's credentials, which requires security.protocol=SASL_SSL, no truststore, and an \
+                 ssl.endpoint.identification.algorithm that is not empty"
+                    .to_owned(),
+            );
         }
 
         let variables = std::env::vars_os();
         let variables = variables.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let chain = AwsChain::new(variables.filter(|(name, _)| name.starts_with("AWS_")).collect(), self.jvm.clone());
-        Ok(Arc::new(OfNode(chain.map_err(|error| format!("correct those of the node ({error})"))?)))
+        Ok(Arc::new(OfNode(chain.map_err(|error| format!("correct the node's AWS credentials ({error})"))?)))
     }
 }
 

@@ -169,12 +169,12 @@ async fn each_failure_names_its_cure_and_no_secret() {
     let (open, trusting) = (Server::default(), trusting());
     for (server, lines, cure) in [
         (WITH_TLS, String::new(), "set security.protocol to SSL or SASL_SSL"),
-        (open, trusting.clone(), "if that port has no TLS, correct security.protocol"),
+        (open, trusting.clone(), "if that port does not use TLS, correct security.protocol"),
         (WITH_TLS, trusting.clone(), "ssl.keystore.location"),
-        (Server { keystore: Some("foreign.pem"), ..open }, trusting, "ssl.truststore.location must have"),
+        (Server { keystore: Some("foreign.pem"), ..open }, trusting, "ssl.truststore.location must contain"),
         (WITH_SASL, String::new(), "set security.protocol to SASL_PLAINTEXT"),
-        (open, PLAIN.to_owned(), "if that port has no SASL"),
-        (Server { is_controller: true, ..open }, String::new(), "port of a controller: check bootstrap.servers"),
+        (open, PLAIN.to_owned(), "if that port does not use SASL"),
+        (Server { is_controller: true, ..open }, String::new(), "controller's port: check bootstrap.servers"),
         (WITH_SASL, format!("{PLAIN} | sasl.mechanism=SCRAM-SHA-256"), "correct sasl.mechanism"),
         (Server { password: Some("other"), ..open }, PLAIN.to_owned(), "(Access denied): check the credentials"),
     ] {
@@ -219,11 +219,11 @@ async fn another_cluster_and_another_broker_are_refused() {
     let (servers, _) = Server::default().start();
     let of_other = Source::with_keys(keys(&node(""), &servers), Some("new".into()));
     let message = of_other.connect(1).await.unwrap_err().to_string();
-    assert!(message.contains("has the cluster id old, but the mirror follows new"), "{message}");
+    assert!(message.contains("has the cluster id old, but the mirror expects new"), "{message}");
 
     let source = source(&servers);
     source.connect(1).await.unwrap();
-    assert!(source.connect(2).await.unwrap_err().to_string().contains("has another node id"));
+    assert!(source.connect(2).await.unwrap_err().to_string().contains("has a different node id"));
     assert_eq!(source.connect(3).await.unwrap_err(), SourceError::absent(3));
 }
 
@@ -259,9 +259,9 @@ async fn a_reference_is_read_again_while_it_is_missing_or_refused() {
     let keys = keys(&node(&granting(path)), &format!("{} | {login}", WITH_SASL.start().0));
     let source = Source::with_keys(keys, None);
 
-    assert!(source.metadata(None).await.unwrap_err().to_string().contains("cannot use the mirror's keys"));
+    assert!(source.metadata(None).await.unwrap_err().to_string().contains("cannot use the mirror's configuration"));
     fs::write(&file, "outdated").unwrap();
-    assert!(source.metadata(None).await.unwrap_err().to_string().contains("fails the authentication"));
+    assert!(source.metadata(None).await.unwrap_err().to_string().contains("failed authentication"));
     fs::write(&file, "pencil").unwrap();
     source.metadata(None).await.unwrap();
 }
@@ -296,7 +296,7 @@ fn a_mirror_gets_only_what_the_node_grants() {
         (format!("{KERBEROS} useKeyTab=true keyTab='FILE:{closed}';"), Some("allowed.paths")),
         (PLAIN.replace("pencil", &format!("${{dir:{STORES}:ca.pem}}")), Some("allowed.paths")),
         (PLAIN.replace("'pencil'", "'a'pencil"), Some("Value not specified")),
-        (format!("sasl.mechanism=${{dir:{STORES}/table:parts.pem}}"), Some("cannot be a reference")),
+        (format!("sasl.mechanism=${{dir:{STORES}/table:parts.pem}}"), Some("cannot be a config provider reference")),
         ("bootstrap.servers=ann:pencil@127.0.0.1".to_owned(), Some("only host:port")),
         ("mirror.of.a.later.release=1".to_owned(), Some("no such key")),
         (IAM.to_owned(), Some("mirror.aws.node.credentials.enable=true")),
@@ -318,14 +318,14 @@ fn the_aws_key_of_the_node_needs_tls_that_proves_the_host() {
         format!("{} | security.protocol=SASL_SSL", trusting()),
     ] {
         let found = keys(&node, &format!("bootstrap.servers=127.0.0.1:1 | {IAM} | {lines}")).read().err();
-        assert!(found.unwrap().contains("without a truststore"));
+        assert!(found.unwrap().contains("no truststore"));
     }
 }
 
 #[test]
 fn a_description_of_mirrors_is_read_within_limits() {
     assert_eq!(described_mirrors(b"\0\0{\"mirrors\":[{\"name\":\"a\"}]}").unwrap()[0].name, "a");
-    assert!(described_mirrors(b"\0\x1fdenied").unwrap_err().contains("Describe on the cluster"));
+    assert!(described_mirrors(b"\0\x1fdenied").unwrap_err().contains("Describe permission on the cluster"));
     assert!(described_mirrors(b"\0").is_err() && described_mirrors(b"\0\0{").is_err());
     let many = format!("\0\0{{\"mirrors\":[{}{{}}]}}", "{},".repeat(MIRRORS_OBJECTS_MAX));
     assert!(described_mirrors(many.as_bytes()).unwrap_err().contains("too large"));

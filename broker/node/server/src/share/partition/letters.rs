@@ -41,7 +41,11 @@ impl SharePartition {
             }
             let Some(config) = DeadLetterConfig::of(group, &shares.replicas.image()) else {
                 let (count, name) = (dead.len(), self.name(shares));
-                tracing::warn!(target: LOGGER, "The share group {group:?} archives {count} records of {name} without dead letters: it no longer names a topic");
+                tracing::warn!(
+                    target: LOGGER,
+                    "The share group {group:?} archives {count} records of {name} without writing dead letters: its \
+                     errors.deadletterqueue.topic.name is no longer set"
+                );
                 self.archive(shares, &dead);
                 failures = 0;
                 continue;
@@ -53,7 +57,11 @@ impl SharePartition {
                         && !std::mem::replace(&mut has_warned, true)
                     {
                         let (name, topic) = (self.name(shares), &config.topic_name);
-                        tracing::warn!(target: LOGGER, "The dead letter of the share group {group:?} for offset {offset} of {name} has no copy: the record is too large for {topic}");
+                        tracing::warn!(
+                            target: LOGGER,
+                            "The dead letter of the share group {group:?} for offset {offset} of {name} does not \
+                             include a copy of the record: the record is too large for {topic}"
+                        );
                     }
                     self.archive(shares, &dead[..settled]);
                     failures = 0;
@@ -80,7 +88,11 @@ impl SharePartition {
         let count = self.state.lock().window.as_ref().map_or(0, Window::dead_count);
         if count > 0 {
             let (group, name) = (&self.key.group, self.name(shares));
-            tracing::warn!(target: LOGGER, "The share group {group:?} drops {count} waiting dead letters of {name}: its offsets were reset or deleted");
+            tracing::warn!(
+                target: LOGGER,
+                "The share group {group:?} discards {count} pending dead letters of {name}: its offsets were reset or \
+                 deleted"
+            );
         }
     }
 
@@ -102,7 +114,10 @@ impl SharePartition {
         self.work.notify_one();
         if was_blocked {
             let (group, name) = (&self.key.group, self.name(shares));
-            tracing::info!(target: LOGGER, "The dead letters of the share group {group:?} for {name} no longer wait");
+            tracing::info!(
+                target: LOGGER,
+                "The dead letters of the share group {group:?} for {name} are no longer blocked"
+            );
         }
     }
 
@@ -125,7 +140,11 @@ impl SharePartition {
         };
         if self.blocked().is_none_or(|before| before.obstacle != obstacle) {
             let BlockedLetters { group, topic, partition, dead_letter_topic, reason, .. } = &blocked;
-            tracing::warn!(target: LOGGER, "The dead letters of the share group {group:?} for {topic}-{partition} wait for the topic {dead_letter_topic:?}: {reason}");
+            tracing::warn!(
+                target: LOGGER,
+                "The dead letters of the share group {group:?} for {topic}-{partition} cannot be written to the topic \
+                 {dead_letter_topic:?} yet: {reason}"
+            );
         }
         let state = &mut *self.state.lock();
         blocked.count = state.window.as_ref().map_or(0, Window::dead_count);

@@ -41,9 +41,9 @@ pub(in crate::startup) async fn adopt(
     let mut own;
     if source == Source::Kraft {
         own = survey::kraft(&config, &dirs)?
-            .inspect_err(
-                |reason| tracing::warn!(target: LOG, "This copy of Kafka's metadata log does not count: {reason}"),
-            )
+            .inspect_err(|reason| {
+                tracing::warn!(target: LOG, "This node's copy of Kafka's metadata log cannot be used: {reason}");
+            })
             .ok();
         let is_dynamic = config.quorum.voters.is_empty() || own.as_ref().is_some_and(|(copy, _)| copy.is_dynamic);
         if is_dynamic && config.process_roles.controller {
@@ -83,7 +83,7 @@ pub(in crate::startup) async fn adopt(
         Some((copy, _)) => {
             // The roster lists disks, so their ids must be durable first.
             dirs.guard()?;
-            let meeting = Meeting::find(&mut config, disk, false).await?.ok_or("ZooKeeper has ceased to answer")?;
+            let meeting = Meeting::find(&mut config, disk, false).await?.ok_or("ZooKeeper has stopped responding")?;
             let directory_id = dirs.controller(&config)?.directory_id;
             let presence = meeting.attend(&mut config, &listeners, directory_id, dirs.cluster_id()).await?;
             let mut controller = dirs.controller(&config)?;
@@ -99,7 +99,11 @@ pub(in crate::startup) async fn adopt(
     security::of_controller(&mut controller, &config, &sasl)?;
 
     if !gone.is_empty() {
-        tracing::warn!(target: LOG, "{GONE_NODES} names the nodes {:?}, so they are not awaited. Remove the key after the move", Vec::from_iter(&gone));
+        tracing::warn!(
+            target: LOG,
+            "Not waiting for the nodes {:?}, because {GONE_NODES} lists them. Remove this key after the migration",
+            Vec::from_iter(&gone)
+        );
     }
     let marked = read_mark(&**disk, &dirs.path(ADOPTING))?;
     let mover = Mover {
@@ -135,7 +139,7 @@ impl Adoption {
         let is_awaited = |id: &i32| self.own.as_ref().is_some_and(|(copy, _)| copy.brokers.contains(id));
         let mut in_sync = zookeeper::in_sync_brokers(&cluster).into_iter();
         if let Some(id) = in_sync.find(|id| !(is_awaited(id) || facts.contains_key(id) || self.gone.contains(id))) {
-            return Err(format!("broker {id} has joined an ISR while this node waited. Start this node again").into());
+            return Err(format!("broker {id} joined an ISR while this node was waiting. Restart this node").into());
         }
         survey::image_of(&cluster, facts)
     }
@@ -193,18 +197,21 @@ impl Party for Adoption {
         tidy(config, &*dirs.disk)?;
 
         let how = choice.map_or_else(
-            || "from the other nodes, which moved earlier".to_owned(),
+            || "from the other nodes, which migrated earlier".to_owned(),
             |choice| format!("(topics: {})", choice.image.topics.iter().count()),
         );
-        tracing::info!(target: LOG, "Adopted the metadata of Apache Kafka {how}. \"milena storage release\" hands it back");
+        tracing::info!(
+            target: LOG,
+            "Adopted the metadata of Apache Kafka {how}. To roll back to Kafka, use \"milena storage release\""
+        );
         Ok(())
     }
 
     fn report_wait(&self, nodes: &str) {
         tracing::info!(
             target: LOG,
-            "Waiting for {nodes} to adopt the directories of Apache Kafka. Stop Kafka and start Milena on every node, or name \
-             the nodes that are gone in {GONE_NODES}"
+            "Waiting for {nodes} to adopt the directories of Apache Kafka. Stop Kafka and start Milena on every node, \
+             or list the nodes that no longer exist in {GONE_NODES}"
         );
     }
 }

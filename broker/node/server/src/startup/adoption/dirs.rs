@@ -34,7 +34,8 @@ pub fn owner_below_root(config: &ServerConfig) -> Option<u32> {
 pub(super) fn warning_of_root(config: &ServerConfig) -> Option<String> {
     let owner = owner_below_root(config)?;
     Some(format!(
-        "The directories belong to user {owner}. If Milena runs as root, the way back needs \"chown -R {owner}\" on them"
+        "The directories belong to user {owner}. If Milena runs as root, you must run \"chown -R {owner}\" on them \
+         before a rollback to Kafka"
     ))
 }
 
@@ -63,14 +64,15 @@ impl Dirs {
                     |error| match error {
                         LogDirError::Locked(_) => Error::from(Refusal::new(
                             format!("Failed to acquire lock on file .lock in {}", path.display()),
-                            "Stop the Milena or the Kafka that uses this directory",
+                            "Stop the Milena or Kafka process that uses this directory",
                         )),
                         error => error.into(),
                     },
                 )?);
             } else if *path == home || config.process_roles.broker {
                 let reason = format!("{} has no meta.properties", path.display());
-                let remedy = "Mount its disk. If the directory is new or lost, remove it from log.dirs for the move";
+                let remedy =
+                    "Mount its disk. If the directory is new or lost, remove it from log.dirs for the migration";
                 return Err(Refusal::new(reason, remedy).into());
             }
         }

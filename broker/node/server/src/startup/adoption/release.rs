@@ -55,7 +55,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
 
     if dirs.has(RELEASED)? && !dirs.has(ADOPTING)? && (dirs.is_guarded() || !dirs.has(METADATA_DIRECTORY)?) {
         let bytes = disk.read(&dirs.path(RELEASED))?;
-        let damaged = || format!("{} is damaged. Copy it from another node", dirs.path(RELEASED).display());
+        let damaged = || format!("{} is corrupt. Copy it from another node", dirs.path(RELEASED).display());
         let choice = (!bytes.is_empty()).then(|| Choice::decode(bytes.into()).ok_or_else(damaged)).transpose()?;
         if dirs.is_guarded() {
             complete(&mut dirs, choice.as_ref())?;
@@ -67,12 +67,12 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
     }
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         abandon_adoption(&mut dirs)?;
-        say("Released. This node has not finished an adoption, so Apache Kafka finds its own metadata.");
+        say("Released. This node never finished an adoption, so Apache Kafka will use its own metadata.");
         return milena_replica::env::blocking(|| mover.tell(&env));
     }
 
     mover.own = read(&mover.config, &disk, &env)
-        .inspect_err(|error| say(&format!("This node's copy of the metadata does not count: {error}")))
+        .inspect_err(|error| say(&format!("This node's copy of the metadata cannot be used: {error}")))
         .ok();
     if let Some((copy, image)) = &mover.own {
         accept(check_image(copy, image))?;
@@ -80,7 +80,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
     mover.facts = self::facts(&config, &mover.config, &dirs)?;
     mover.marked = read_mark(&*disk, &dirs.path(RELEASING))?;
     if !gone.is_empty() {
-        say(&format!("The nodes {:?} are named as gone, and are not awaited.", Vec::from_iter(&gone)));
+        say(&format!("Not waiting for the nodes {:?}, because they are listed as gone.", Vec::from_iter(&gone)));
     }
     let mut party = Release { config, dirs, own: mover.own.clone(), gone, say };
     milena_replica::env::blocking(|| mover.agree(&mut party, &env))
@@ -92,7 +92,8 @@ pub fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
-        let report = vec!["Its own metadata: this node was released, or has not finished an adoption".to_owned()];
+        let report =
+            vec!["Kafka's own metadata: this node was already released, or never finished an adoption".to_owned()];
         return Ok(Rehearsal { report, findings: Findings::default() });
     }
     let (copy, image) = read(&dirs.controller(&config)?, &disk, env)?;
@@ -107,7 +108,7 @@ pub fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal
             image.topics.iter().count(),
             release::oldest_kafka(&image, copy.is_dynamic)
         ),
-        format!("The move waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)),
+        format!("The migration waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)),
     ];
     Ok(Rehearsal { report, findings })
 }
@@ -160,7 +161,7 @@ fn check_image(copy: &MetadataCopy, image: &MetadataImage) -> Findings {
     if copy.is_dynamic && image.features.metadata_version() < DYNAMIC_VOTERS {
         findings.refusals.push(Refusal::new(
             format!("Kafka needs metadata.version {DYNAMIC_VOTERS} for a quorum without controller.quorum.voters"),
-            "Start Milena, and raise it with kafka-features.sh",
+            "Start Milena, and raise metadata.version with kafka-features.sh",
         ));
     }
     findings
@@ -170,7 +171,8 @@ fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Find
     let mut findings = release::check_dirs(image, dirs.log_dirs());
     findings.refusals.extend(super::security::of_both_moves(config, image));
     if config.remote.is_some() && !config.static_config.contains_key("remote.log.storage.manager.class.name") {
-        let warning = "Kafka does not start with tiered storage and no plug-in. Remove remote.log.storage.system.enable from its file";
+        let warning = "Kafka does not start with tiered storage enabled and no storage plug-in. Remove \
+            remote.log.storage.system.enable from Kafka's configuration file";
         findings.warnings.push(warning.to_owned());
     }
     if replaced_metadata::protects_records(&*dirs.disk, &config.metadata_log_dir) {
@@ -241,8 +243,8 @@ impl Party for Release {
 
     fn report_wait(&self, nodes: &str) {
         (self.say)(&format!(
-            "Waiting for {nodes}. Stop Milena and run this command on every node, or name the nodes that are gone with --gone. \
-             If the others are released, start Kafka on them."
+            "Waiting for {nodes}. Stop Milena and run this command on every node, or list the nodes that no longer \
+             exist with --gone. If the other nodes are already released, start Kafka on them."
         ));
     }
 }
@@ -309,10 +311,11 @@ fn abandon_adoption(dirs: &mut Dirs) -> Result<(), Error> {
 fn conclude(config: &ServerConfig, choice: Option<&Choice>, say: fn(&str)) {
     let kafka =
         choice.map(|choice| format!(" {} or newer", release::oldest_kafka(&choice.image, choice.copy.is_dynamic)));
-    say(&format!("Released. Apache Kafka{} may start on these directories.", kafka.unwrap_or_default()));
+    say(&format!("Released. You can now start Apache Kafka{} on these directories.", kafka.unwrap_or_default()));
 
     if config.quorum.zookeeper.is_some() {
-        say("Kafka needs KRaft. Remove the keys zookeeper.* from the file, and set these:");
+        say("Kafka must run in KRaft mode. Remove the zookeeper.* keys from the configuration file, and set these \
+            keys:");
         let voters = choice.iter().flat_map(|choice| choice.copy.voters.values()).filter_map(|it| it.0.first());
         for line in meeting::lines_for_kafka(config, voters) {
             say(&line);

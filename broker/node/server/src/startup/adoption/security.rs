@@ -17,7 +17,7 @@ pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<R
     if own.keys().any(|key| is_about_tls(key))
         && let Err(error) = config.check_dynamic_tls(own)
     {
-        let remedy = "Set the keys in the file, and delete the dynamic ones with kafka-configs.sh";
+        let remedy = "Set the keys in the configuration file, and delete the dynamic configs with kafka-configs.sh";
         refusals.push(Refusal::new(format!("Milena cannot use the dynamic configs for TLS. {error}"), remedy));
     }
     refusals.extend(of_both_moves(config, image));
@@ -36,8 +36,14 @@ pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec
             let is_own = listener.protocol.uses_sasl() && name == "ssl.client.auth";
             let in_file = if is_own { config.static_config.get(&key) } else { of_file.get(name) };
             if let Some(value) = own.get(&*key).filter(|value| Some(value.trim()) != in_file.map(|it| it.trim())) {
-                let reason = format!("Milena applies the dynamic config {key}={value}, and Kafka follows the file");
-                refusals.push(Refusal::new(reason, "Delete it with kafka-configs.sh, or give the file the same value"));
+                let reason = format!(
+                    "Milena applies the dynamic config {key}={value}, but Kafka uses the value in the configuration \
+                     file"
+                );
+                refusals.push(Refusal::new(
+                    reason,
+                    "Delete the dynamic config with kafka-configs.sh, or set the same value in the configuration file",
+                ));
             }
         }
     }
@@ -73,7 +79,7 @@ mod tests {
     /// After the adoption, a client without a certificate read records.
     #[test]
     fn a_dynamic_key_that_kafka_ignores_must_equal_the_file() {
-        assert!(refusals("ssl.client.auth", "none").contains("Kafka follows the file"));
+        assert!(refusals("ssl.client.auth", "none").contains("Kafka uses the value in the configuration file"));
         assert_eq!(refusals("ssl.client.auth", "required"), "");
     }
 

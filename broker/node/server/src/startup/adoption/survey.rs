@@ -82,17 +82,15 @@ pub(super) async fn znodes(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCl
     }
     let cluster =
         milena_zookeeper::read_kafka(&ensemble.connect, ensemble.connection_timeout).await.map_err(|error| {
-            let remedy = "ZooKeeper must run, and its znodes must be readable without a login \
-                      (zookeeper-security-migration.sh --zookeeper.acl=unsecure)";
+            let remedy = "ZooKeeper must be running, and its znodes must be readable without authentication \
+                (zookeeper-security-migration.sh --zookeeper.acl=unsecure)";
             Refusal::new(error.to_string(), remedy)
         })?;
 
     if let Some(ours) = dirs.cluster_id().filter(|ours| cluster.cluster_id().as_ref() != Some(ours)) {
         let theirs = cluster.cluster_id().map_or_else(|| "no cluster".to_owned(), |id| format!("the cluster {id}"));
-        let reason = format!("The log dirs belong to the cluster {ours}, and {} has {theirs}", ensemble.connect);
-        return Err(
-            Refusal::new(reason, "Give ZooKeeper its data back, and check the chroot in zookeeper.connect").into()
-        );
+        let reason = format!("The log dirs belong to the cluster {ours}, but {} has {theirs}", ensemble.connect);
+        return Err(Refusal::new(reason, "Restore ZooKeeper's data, and check the chroot in zookeeper.connect").into());
     }
     Ok(cluster)
 }
@@ -108,10 +106,12 @@ pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Res
         }
         let ids = Vec::from_iter(cluster.living_brokers).join(", ");
         if Instant::now() >= deadline {
-            return Err(Refusal::new(format!("These brokers of Apache Kafka still run: {ids}"), "Stop them all").into());
+            return Err(
+                Refusal::new(format!("These Apache Kafka brokers are still running: {ids}"), "Stop them all").into()
+            );
         }
         if !std::mem::replace(&mut has_said, true) {
-            tracing::info!(target: LOG, "Waiting for these brokers of Apache Kafka to leave ZooKeeper: {ids}");
+            tracing::info!(target: LOG, "Waiting for these Apache Kafka brokers to leave ZooKeeper: {ids}");
         }
         sleep(LOOK_AGAIN).await;
     }
@@ -129,7 +129,10 @@ pub(in crate::startup) async fn await_adoption_by_others(config: &ServerConfig, 
         && cluster.cluster_id().is_some()
         && !(cluster.living_brokers.is_empty() && milena_zookeeper::brokers(connect, timeout).await.is_ok())
     {
-        tracing::info!(target: LOG, "Waiting for a node with the data of Apache Kafka to begin the adoption. This one has none");
+        tracing::info!(
+            target: LOG,
+            "This node has no Apache Kafka data. Waiting for a node that has such data to begin the adoption"
+        );
         sleep(EXPIRY_DELAY).await;
     }
     Ok(())
@@ -174,14 +177,16 @@ pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Resu
     let mut warnings = Vec::from_iter(warning_of_root(&config));
     let (image, nodes): (_, BTreeSet<i32>) = if source == Source::Kraft {
         let (copy, image) = kraft(&config, &dirs)?.map_err(|reason| {
-            let remedy = "The node can move only if a majority of the voters has a sound copy";
-            Refusal::new(format!("This copy of Kafka's metadata log does not count: {reason}"), remedy)
+            let remedy = "The node can migrate only if a majority of the voters has an intact copy";
+            Refusal::new(format!("This node's copy of Kafka's metadata log cannot be used: {reason}"), remedy)
         })?;
         (image, copy.voters.keys().map(|voter| voter.id).chain(copy.brokers).collect())
     } else {
         if !has_consent(&config) {
-            warnings
-                .push(format!("The way back leads only to Kafka with KRaft. Set {FROM_ZOOKEEPER}=true to accept that"));
+            warnings.push(format!(
+                "A rollback is possible only to Kafka with KRaft, not to ZooKeeper. Set {FROM_ZOOKEEPER}=true to \
+                 accept that"
+            ));
         }
         let cluster = znodes(&config, &dirs).await?;
         (image_of(&cluster, &[(config.node_id, topic_ids(&dirs)?)].into())?, zookeeper::in_sync_brokers(&cluster))
@@ -196,7 +201,7 @@ pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Resu
     }
 
     let mut report = adopt::report(&image, config.node_id, dirs.log_dirs(), &config.static_config, now);
-    report.push(format!("The move waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)));
+    report.push(format!("The migration waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)));
     let mut findings = check_node(&config, &dirs, &image);
     findings.warnings.extend(warnings);
     Ok(Rehearsal { report, findings })
@@ -205,8 +210,8 @@ pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Resu
 fn nothing_to_adopt(config: &ServerConfig, disk: &dyn Disk) -> Error {
     let home = &config.metadata_log_dir;
     if disk.metadata(&home.join(METADATA_DIRECTORY)).is_ok() {
-        return format!("{} has Milena's metadata already, so there is nothing to adopt", home.display()).into();
+        return format!("{} already contains Milena's metadata, so there is nothing to adopt", home.display()).into();
     }
-    let reason = format!("{} has no metadata of an Apache Kafka", home.display());
+    let reason = format!("{} contains no Apache Kafka metadata", home.display());
     Refusal::new(reason, "Check log.dirs, metadata.log.dir and zookeeper.connect").into()
 }

@@ -50,7 +50,9 @@ pub(super) fn place_controller(
         if let Some(old) = note.port.replace(listener.port).filter(|old| *old != listener.port) {
             tracing::warn!(
                 target: LOG,
-                "The controller's port {old} is taken, so it listens on {}. The other nodes need ZooKeeper to find it", listener.port
+                "The controller's port {old} is in use, so the controller listens on port {}. The other nodes need \
+                 ZooKeeper to find the new port",
+                listener.port
             );
         }
     }
@@ -116,8 +118,9 @@ pub(super) fn changed_security(config: &ServerConfig, note: &Note) -> Option<Str
     let [old, new] =
         [old, &new].map(|it| it.mechanism.iter().fold(it.protocol.clone(), |name, by| format!("{name} with {by}")));
     Some(format!(
-        "The controller's port changes from {old} to {new}, as the inter-broker listener does. This node then reaches only nodes that \
-         have changed too, so that needs a stop of all nodes. For a rolling restart, set \"{}\". See docs/zookeeper.md",
+        "The security protocol of the controller's port changes from {old} to {new}, to match the inter-broker \
+         listener. This node can then reach only nodes with the same change, so all nodes must be stopped for it. For \
+         a rolling restart, set \"{}\". See docs/zookeeper.md",
         lines.join("\" and \"")
     ))
 }

@@ -84,8 +84,8 @@ impl Presence {
         }
         tracing::info!(
             target: LOG,
-            "The cluster {} is formed and keeps its metadata itself. ZooKeeper can be switched off once all nodes have started; only \
-             a new node or a node with a new address needs it",
+            "The cluster {} is formed and stores its own metadata. You can shut down ZooKeeper once all nodes have \
+             started; only a new node or a node with a new address needs it",
             roster.cluster_id
         );
         Ok(())
@@ -107,7 +107,7 @@ impl Presence {
                     tracing::debug!(target: LOG, "{error}");
                 } else if said != error.to_string() {
                     said = error.to_string();
-                    tracing::error!(target: LOG, "This node goes on without ZooKeeper: {said}");
+                    tracing::error!(target: LOG, "This node continues without ZooKeeper: {said}");
                 }
                 sleep(LOOK_AGAIN).await;
             }
@@ -150,7 +150,11 @@ impl Presence {
             if roster != copy
                 && let Err(error) = self.change_note(|note| note.roster = Some(roster))
             {
-                tracing::error!(target: LOG, "cannot store the copy of the roster: {error}");
+                tracing::error!(
+                    target: LOG,
+                    "Cannot store the local copy of the roster (the list of nodes), so a restart without ZooKeeper may \
+                     not find nodes that have moved: {error}"
+                );
             }
             sleep(LOOK_AGAIN).await;
         }
