@@ -167,7 +167,7 @@ mod tests {
             (AZURE, "storage.azure.connection.string=AccountName=a;AccountKey=hidden", "az://c/"),
             (AZURE, "storage.azure.sas.token=hidden", "account.name: it must be set"),
             (AZURE, "storage.azure.connection.string=hidden", "Name=value"),
-            (AZURE, "storage.azure.connection.string=hidden storage.azure.account.key=hidden", "excludes"),
+            (AZURE, "storage.azure.connection.string=hidden storage.azure.account.key=hidden", "be combined"),
             (AZURE, "storage.azure.account.name=a storage.proxy.password=hidden", "SOCKS"),
         ] {
             let outcome = read(&format!("{store} {keys}")).unwrap_or_else(|error| error);
