@@ -44,9 +44,9 @@ use local::launched::Launched;
     version = concat!(env!("CARGO_PKG_VERSION"), " (serves what Apache Kafka 4.4.0 serves), ", env!("MILENA_BUILD")),
     infer_long_args = true,
     args_conflicts_with_subcommands = true,
-    after_help = format!("{}\nEnvironment:\n  \
-        KAFKA_LOG4J_ROOT_LOGLEVEL  Level of all loggers: ERROR, WARN, INFO (the default), DEBUG or TRACE\n  \
-        KAFKA_LOG4J_LOGGERS        Levels of single ones: kafka.server=DEBUG,kafka.log=WARN", tools::help())
+    after_help = format!("{}\nEnvironment:\n  KAFKA_LOG4J_ROOT_LOGLEVEL  Level of all loggers: ERROR, WARN, INFO (the \
+        default), DEBUG or TRACE\n  KAFKA_LOG4J_LOGGERS        Levels of single loggers: \
+        kafka.server=DEBUG,kafka.log=WARN", tools::help())
 )]
 struct Cli {
     #[command(subcommand)]
@@ -57,13 +57,13 @@ struct Cli {
 
 #[derive(Debug, Args)]
 struct ConfigArguments {
-    /// A properties file as Kafka's config/server.properties; without one, Kafka's shipped values hold, on localhost only
+    /// A properties file like Kafka's config/server.properties; without one, Kafka's sample values apply, on localhost only
     #[arg(value_name = "server.properties")]
     file: Option<PathBuf>,
     /// Optional property that should override values set in server.properties file
     #[arg(long = "override", value_name = "property=value", value_parser = property)]
     overrides: Vec<(String, String)>,
-    /// Serve a schema registry on 127.0.0.1:8081, unless schema.registry.listener names another address
+    /// Serve a schema registry on 127.0.0.1:8081, unless schema.registry.listener sets another address
     #[arg(long)]
     schema_registry: bool,
 }
@@ -88,7 +88,7 @@ impl ConfigArguments {
 struct ServerArguments {
     #[command(flatten)]
     config: ConfigArguments,
-    /// Go on in the background once clients are served, printing to kafkaServer.out in $LOG_DIR or logs
+    /// Continue in the background once the broker is ready, and log to kafkaServer.out in $LOG_DIR or logs
     #[arg(long)]
     daemon: bool,
     /// What --daemon starts: it tells the waiting command when clients are served
@@ -100,45 +100,46 @@ struct ServerArguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Format the log directories, or tell about them, as kafka-storage.sh
+    /// Format or inspect the log directories, like kafka-storage.sh
     #[command(subcommand, args_override_self = true)]
     Storage(storage::Command),
-    /// Stop the brokers that --daemon or kafka-server-start.sh started; with $LOG_DIR, only those that print there
+    /// Stop the brokers that --daemon or kafka-server-start.sh started; with $LOG_DIR, only those that log there
     Stop(stop::Arguments),
-    /// Print the configuration, where each value comes from, and what a start would refuse
+    /// Print the configuration, the source of each value, and any error that would prevent startup
     Check(ConfigArguments),
-    /// Ask the node of this container whether it serves
+    /// Check whether the node in this container is healthy
     Health,
-    /// Start a fresh broker or cluster for tests, beside a command or for a fixture
+    /// Start a fresh broker or cluster for tests, to run a command against it or as a test fixture
     Dev(dev::Arguments),
     /// Start several brokers on this machine, to try a cluster; also kafka-cluster.sh
     #[command(
-        after_help = "With a command such as cluster-id or list-endpoints it is kafka-cluster.sh: see milena help kafka-cluster"
+        after_help = "With a command such as cluster-id or list-endpoints, this runs kafka-cluster.sh: see milena \
+            help kafka-cluster"
     )]
     Cluster(cluster::Arguments),
     /// Find out why a client cannot connect, and what is wrong with a cluster
     Doctor(milena_doctor::Arguments),
     /// Serve the web console for a cluster
     Console(milena_console::Arguments),
-    /// Give the partitions of a cluster more replicas
+    /// Increase the replication factor of topics
     Replicate(Replicate),
-    /// Spread replicas and leaders evenly over the brokers, such as after new ones have started
+    /// Spread replicas and leaders evenly over the brokers, for example after adding brokers
     Rebalance(Rebalance),
     /// Move all replicas off a broker, and remove it from the cluster
     Decommission(Decommission),
-    /// Keep Apache Kafka from starting on the directories of a cluster
+    /// Prevent Apache Kafka from starting on the directories of a cluster
     Guard(Guard),
-    /// Remove the damaged batches from a partition of a stopped broker
+    /// Remove the corrupt batches from a partition of a stopped broker
     Repair(repair::Arguments),
-    /// Make links to this binary with the names of Kafka's scripts
+    /// Create links to this binary with the names of Kafka's scripts
     InstallScripts {
-        /// Where the links are made, such as /usr/local/bin
+        /// The directory for the links, such as /usr/local/bin
         #[arg(value_name = "DIR")]
         dir: PathBuf,
     },
     /// Print the version
     Version,
-    /// Start as the images of Apache, Confluent, bitnami and wurstmeister do
+    /// Start a broker like the Docker images of Apache, Confluent, bitnami and wurstmeister
     Docker(docker::Arguments),
     /// Start, check and restart the pods of the Helm chart
     #[command(subcommand)]
@@ -152,7 +153,7 @@ enum Command {
 }
 
 fn property(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("it is not of the form property=value")?;
+    let (key, value) = text.split_once('=').ok_or("expected property=value")?;
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
@@ -231,7 +232,8 @@ pub fn run(
             let (sources, ports) = config.sources(environment);
             let lacks_console = || given(&sources).is_ok_and(|keys| !keys.contains_key("console.listener"));
             let is_closed_by_key = sources.file.is_none() && ports == Defaults::Closed && lacks_console();
-            let note = "The console is closed, because a key is set. console.listener=http://127.0.0.1:9480 opens it";
+            let note = "The console is disabled, because a config key is set. To enable it, set \
+                console.listener=http://127.0.0.1:9480";
             let notes = is_closed_by_key.then(|| note.to_owned()).into_iter().collect();
             serve::run(&sources, &place, serve::Extras { notes, ports, ..serve::Extras::default() })
         }

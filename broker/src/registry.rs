@@ -64,7 +64,7 @@ impl RegistryPort {
         }
         let Some(text) = value(config, LISTENER) else { return Ok(None) };
         if !config.process_roles.broker {
-            tracing::warn!(target: LOGGER, "{LISTENER} opens no port, since this node lacks the broker role");
+            tracing::warn!(target: LOGGER, "{LISTENER} is ignored, because this node does not have the broker role");
             return Ok(None);
         }
 
@@ -128,7 +128,7 @@ fn listener_of_users(config: &ServerConfig) -> Result<String, String> {
     let chosen = named.filter(is_usable).min_by_key(|it| it.name == config.inter_broker_listener_name);
     chosen.map(|listener| listener.name.clone()).ok_or_else(|| {
         format!(
-            "the cluster is protected, so the schema registry needs a login: {LISTENER_NAME} must name a listener with \
+            "the cluster is protected, so the schema registry needs a login: {LISTENER_NAME} must be a listener with \
              SCRAM, PLAIN or OAUTHBEARER"
         )
     })

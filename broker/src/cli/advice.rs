@@ -41,13 +41,13 @@ pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> 
 pub(super) fn on_missing_file(name: &str) -> Option<String> {
     let similar = similar(name);
     if property(name).is_ok() {
-        Some(format!("{name} is no file: write --override {name}"))
+        Some(format!("{name} is not a file: use --override {name}"))
     } else if !similar.is_empty() {
         Some(format!("{name} is neither a command nor a file: did you mean milena {}?", similar.join(" or milena ")))
     } else if !name.contains(['.', '/']) {
         Some(format!(
-            "{name} is neither a command nor a file: milena with or without a file starts a broker, and milena help lists \
-             the commands"
+            "{name} is neither a command nor a file: run milena with or without a file to start a broker, or milena \
+             help to list the commands"
         ))
     } else {
         None
@@ -71,11 +71,11 @@ fn similar(word: &str) -> Vec<String> {
 fn unexpected_argument(unexpected: &str, arguments: &[&str]) -> Option<String> {
     if !unexpected.starts_with('-') {
         return Some(if property(unexpected).is_ok() {
-            format!("{unexpected} is no file: write --override {unexpected}")
+            format!("{unexpected} is not a file: use --override {unexpected}")
         } else {
             format!(
-                "a broker reads one file, and {unexpected} is the second one: start one broker for each file, or add \
-                 single values with --override key=value"
+                "a broker reads only one file, and {unexpected} is a second file: start one broker for each file, or \
+                 set single values with --override key=value"
             )
         });
     }
@@ -88,15 +88,15 @@ fn unexpected_argument(unexpected: &str, arguments: &[&str]) -> Option<String> {
     let file = arguments.iter().find(|argument| argument.ends_with(".properties"));
     match (option.trim_start_matches('-'), file) {
         // An override would have to repeat the file's other listeners.
-        ("port" | "host", Some(file)) => Some(format!("{option} is no option: change listeners in {file}")),
+        ("port" | "host", Some(file)) => Some(format!("{option} is not an option: change listeners in {file}")),
         ("port", None) => {
-            Some(format!("{option} is no option: write --override listeners=PLAINTEXT://localhost:{value}"))
+            Some(format!("{option} is not an option: use --override listeners=PLAINTEXT://localhost:{value}"))
         }
-        ("host", None) => Some(format!("{option} is no option: write --override listeners=PLAINTEXT://{value}:9092")),
+        ("host", None) => Some(format!("{option} is not an option: use --override listeners=PLAINTEXT://{value}:9092")),
         ("config" | "config-file" | "properties" | "file" | "c" | "f", _) => {
-            Some(format!("{option} is no option: name the file alone, as in milena {value}"))
+            Some(format!("{option} is not an option: pass the file as an argument, as in milena {value}"))
         }
-        _ => of_option(option).map(|key| format!("{option} is no option: write --override {key}={value}")),
+        _ => of_option(option).map(|key| format!("{option} is not an option: use --override {key}={value}")),
     }
 }
 
@@ -112,26 +112,30 @@ mod tests {
 
     #[test]
     fn a_key_as_an_option_becomes_an_override() {
-        let port = Some("--port is no option: write --override listeners=PLAINTEXT://localhost:9092");
+        let port = Some("--port is not an option: use --override listeners=PLAINTEXT://localhost:9092");
         check("--port", "--port 9092", port);
         check("--port", "--port=9092", port);
-        check("--port", "a.properties --port 9092", Some("--port is no option: change listeners in a.properties"));
-        let dirs = Some("--log-dirs is no option: write --override log.dirs=/data");
+        check("--port", "a.properties --port 9092", Some("--port is not an option: change listeners in a.properties"));
+        let dirs = Some("--log-dirs is not an option: use --override log.dirs=/data");
         check("--log-dirs", "--log-dirs /data", dirs);
         check("--log-dirs", "--log-dirs=/data", dirs);
         check(
             "--num.partition",
             "--num.partition",
-            Some("--num.partition is no option: write --override num.partitions=<value>"),
+            Some("--num.partition is not an option: use --override num.partitions=<value>"),
         );
-        check("--config", "--config a", Some("--config is no option: name the file alone, as in milena a"));
+        check(
+            "--config",
+            "--config a",
+            Some("--config is not an option: pass the file as an argument, as in milena a"),
+        );
         check("--nonsense", "--nonsense", None);
     }
 
     #[test]
     fn a_missing_file_may_be_something_else() {
         for (name, expected) in [
-            ("node.id=2", Some("node.id=2 is no file: ")),
+            ("node.id=2", Some("node.id=2 is not a file: ")),
             ("start", Some("start is neither a command nor a file: ")),
             ("topic", Some("topic is neither a command nor a file: did you mean milena topics?")),
             ("kafka-topic.sh", Some("kafka-topic.sh is neither a command nor a file: did you mean milena topics?")),
@@ -148,8 +152,8 @@ mod tests {
 
     #[test]
     fn a_second_file_and_a_bare_property_are_told_apart() {
-        check("node.id=2", "a node.id=2", Some("node.id=2 is no file: write --override node.id=2"));
+        check("node.id=2", "a node.id=2", Some("node.id=2 is not a file: use --override node.id=2"));
         let answer = unexpected_argument("b", &["a", "b"]).unwrap();
-        assert!(answer.starts_with("a broker reads one file, and b is the second one: "), "{answer}");
+        assert!(answer.starts_with("a broker reads only one file, and b is a second file: "), "{answer}");
     }
 }

@@ -13,13 +13,13 @@ use super::{
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// How many brokers
+    /// The number of brokers
     #[arg(default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// The directory for their files, data and output
+    /// The directory for the brokers' config files, data and logs
     #[arg(long, default_value = "milena-cluster")]
     dir: PathBuf,
-    /// The port of the first broker; the others get the next ones. Without it they keep their ports, or get free ones
+    /// The port of the first broker; the others use the next ports. By default, brokers keep their ports or get free ones
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// Serve a schema registry on every node
@@ -42,12 +42,12 @@ async fn serve(&Arguments { nodes, ref dir, port, schema_registry }: &Arguments)
     let run = async {
         let mut cluster = Cluster::start(&layout, Directory::kept(dir)?, std::env::vars_os().collect(), &[]).await?;
         introduce(&cluster.nodes, &layout);
-        say("Ctrl-C stops all of them.");
+        say("Ctrl-C stops all nodes.");
         for _ in 0..nodes {
             let (Node { id, file, .. }, status) = cluster.next_end().await;
-            say(&format!("Node {id} has ended ({status}). This starts it again: milena {}", file.display()));
+            say(&format!("Node {id} has exited ({status}). To restart it, run: milena {}", file.display()));
         }
-        Ok(fail("all brokers have ended"))
+        Ok(fail("all brokers have exited"))
     };
     tokio::select! {
         code = run => code,
@@ -63,7 +63,7 @@ pub(super) fn introduce(nodes: &[Node], Layout { host, has_registry, .. }: &Layo
     say(&format!("Bootstrap servers: {}", list(host, Port::Broker, "").join(",")));
     for node in nodes {
         let (id, port, pid) = (node.id, node.port(Port::Broker), node.pid().unwrap_or_default());
-        say(&format!("Node {id}: {host}:{port}, process id {pid}, prints to {}", node.log.display()));
+        say(&format!("Node {id}: {host}:{port}, process id {pid}, logs to {}", node.log.display()));
     }
     say(&format!("Metrics: {}", list("http://127.0.0.1", Port::Metrics, "/metrics").join(" ")));
     say(&format!("Console, on any node: {}", list("http://127.0.0.1", Port::Console, "/").join(" ")));

@@ -38,17 +38,15 @@ pub(super) fn start(arguments: &[OsString], environment: &[(String, String)]) ->
     let output = log_dir(environment).unwrap_or(Path::new("logs")).join(OUTPUT);
     match spawn(arguments, &output) {
         Ok(Started::Serves(pid)) => {
-            say(&format!("started with process id {pid}; it prints to {}", output.display()));
+            say(&format!("started with process id {pid}; logging to {}", output.display()));
             ExitCode::SUCCESS
         }
         Ok(Started::NotYet(pid)) => {
-            say(&format!("still starting with process id {pid}; it prints to {}", output.display()));
+            say(&format!("still starting with process id {pid}; logging to {}", output.display()));
             ExitCode::SUCCESS
         }
-        Ok(Started::Failed(reason)) => {
-            fail(&format!("the broker did not start: {reason} (it printed to {})", output.display()))
-        }
-        Err(error) => fail(&format!("cannot start in the background, printing to {}: {error}", output.display())),
+        Ok(Started::Failed(reason)) => fail(&format!("the broker did not start: {reason} (see {})", output.display())),
+        Err(error) => fail(&format!("cannot start in the background with the log file {}: {error}", output.display())),
     }
 }
 
@@ -85,7 +83,7 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
                 let status = broker.wait()?;
                 let printed = printed(output, printed_before)?;
                 let last = printed.lines().rfind(|line| !line.trim().is_empty());
-                return Ok(Started::Failed(last.map_or_else(|| format!("it ended with {status}"), str::to_owned)));
+                return Ok(Started::Failed(last.map_or_else(|| format!("it exited with {status}"), str::to_owned)));
             }
             Told::Nothing => {
                 let printed = printed(output, printed_before).unwrap_or_default();

@@ -102,7 +102,7 @@ async fn run_beside(
 }
 
 fn warn_of_end(node: &Node, status: ExitStatus) {
-    warn(&format!("Node {} has ended ({status}). Its log is {}", node.id, node.log.display()));
+    warn(&format!("Node {} has exited ({status}). Its log is {}", node.id, node.log.display()));
 }
 
 fn address(node: &Node) -> String {

@@ -139,11 +139,11 @@ fn replicate_internal_topics(setup: &mut Setup) {
             "one replica by default: with several brokers"
         } else {
             setup.extras.fitted_keys = FittedKeys::except(|key| setup.key(key).is_some());
-            "as many replicas as there are brokers at their first use, at most 3: to choose the number"
+            "one replica per broker that is running when they are created, at most 3: to choose the replication factor"
         };
         setup.extras.warnings.push(format!(
-            "offsets and transactions get {replicas}, set KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR and \
-             KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR"
+            "the offsets topic and the transaction state topic get {replicas}, set \
+             KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR and KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR"
         ));
     }
 }
@@ -157,7 +157,7 @@ fn format(setup: &Setup, cluster_id: &str, controllers: &str) -> Result<(), Stri
     let (cluster_id, controllers) =
         (format!("--cluster-id={cluster_id}"), format!("--initial-controllers={controllers}"));
     let status = storage(setup, &["format".to_owned(), "--ignore-formatted".to_owned(), cluster_id, controllers])?;
-    if status.success() { Ok(()) } else { Err(format!("cannot format: {status}")) }
+    if status.success() { Ok(()) } else { Err(format!("cannot format the log dirs: {status}")) }
 }
 
 /// Runs `milena storage` with the container's configuration. It goes through a pipe, because it holds passwords.

@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// `milena health`.
 pub(super) fn ask(variables: &[(String, String)]) -> ExitCode {
     let Some(path) = environment::value(variables, SOCKET) else {
-        return fail(&format!("set {SOCKET} to one path for the broker and for this command"));
+        return fail(&format!("set {SOCKET} to the same path for the broker and for this command"));
     };
     let answer = UnixStream::connect(path).and_then(|node| {
         node.set_read_timeout(Some(TIMEOUT))?;
@@ -41,7 +41,7 @@ pub(super) fn ask(variables: &[(String, String)]) -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(trouble) => fail(trouble),
-        Err(error) => fail(&format!("no started node answers at {path}: {error}")),
+        Err(error) => fail(&format!("no running node responds at {path}: {error}")),
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn listen(variables: &[(String, String)]) -> Option<UnixListener> {
         // If this fails, so does the next step.
         let _ = fs::remove_file(path);
     }
-    let warn = |error: &io::Error| tracing::warn!(target: "milena", "cannot answer health checks at {path}: {error}");
+    let warn = |error: &io::Error| tracing::warn!(target: "milena", "cannot serve health checks at {path}: {error}");
     UnixListener::bind(path).inspect_err(warn).ok()
 }
 
@@ -74,6 +74,6 @@ pub(super) fn notify_systemd(variables: &[(String, String)]) {
     let Some(path) = environment::value(variables, "NOTIFY_SOCKET") else { return };
     let address = milena_system::socket_address(path);
     if let Err(error) = address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &address)) {
-        tracing::warn!(target: "milena", "cannot tell systemd that the broker has started: {error}");
+        tracing::warn!(target: "milena", "cannot notify systemd that the broker has started: {error}");
     }
 }

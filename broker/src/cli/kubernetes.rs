@@ -29,7 +29,7 @@ pub(super) enum Command {
     Start(start::Arguments),
     /// Refuse an upgrade or a rollback that the running cluster would not survive
     Check(check::Arguments),
-    /// Replace the outdated pods one by one, each when the cluster can spare it
+    /// Replace the outdated pods one by one, each when it is safe to stop
     Roll(roll::Arguments),
 }
 

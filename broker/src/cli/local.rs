@@ -112,7 +112,7 @@ impl Cluster {
         node.process.take_if(|process| !matches!(process.child.try_wait(), Ok(None)));
         match (action, &mut node.process) {
             (Action::Start, None) => node.spawn(1, &[], &self.variables)?,
-            (Action::Start, Some(_)) => return Err(refusal("is running already")),
+            (Action::Start, Some(_)) => return Err(refusal("is already running")),
             (_, None) => return Err(refusal("is not running")),
             (Action::Kill, Some(process)) => {
                 process.signal(Signal::KILL);
@@ -150,7 +150,7 @@ impl Cluster {
             match timeout(START_TIMEOUT, self.next_event()).await {
                 Ok((_, Event::Serves)) => {}
                 Ok((_, Event::Fails(reason))) => return Err(io::Error::other(reason)),
-                Ok((index, Event::Ended(status))) => return Err(self.failure(index, &format!("has ended ({status})"))),
+                Ok((index, Event::Ended(status))) => return Err(self.failure(index, &format!("has exited ({status})"))),
                 Err(_) => return Err(self.failure(first, &format!("did not start in {} s", START_TIMEOUT.as_secs()))),
             }
         }
@@ -161,7 +161,7 @@ impl Cluster {
         let Node { id, log, .. } = &self.nodes[index];
         let printed = fs::read(log).unwrap_or_default();
         let printed = String::from_utf8_lossy(&printed);
-        let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it has printed nothing");
+        let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("its log is empty");
         let place = if self.directory.is_temporary() { String::new() } else { format!(" (see {})", log.display()) };
         io::Error::other(format!("node {id} {what}: {last}{place}"))
     }

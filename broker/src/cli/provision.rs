@@ -34,7 +34,8 @@ pub(super) async fn create_scram_user(node: &Node, mechanism: ScramMechanism, us
             let name = &user.name;
             tracing::warn!(
                 target: "milena",
-                "The SCRAM user {name} exists with another password than the configured one, and keeps it. Change it with milena configs"
+                "The SCRAM user {name} already exists with a different password, so the configured password is \
+                 ignored. Change the password with milena configs"
             );
         }
         return;
@@ -62,7 +63,9 @@ pub(super) fn topics(variables: &[(String, String)]) -> Result<Vec<CreatableTopi
     // Compose files write a line end as the shell does: `$'\n'`.
     let separator = if separator.contains('\n') || separator.contains("\\n") { "\n" } else { separator };
     let list = environment::value(variables, "KAFKA_CREATE_TOPICS").unwrap_or_default().trim_matches('"');
-    let refused = |entry| format!("{entry} in KAFKA_CREATE_TOPICS is not name:partitions:replicas[:cleanup.policy]");
+    let refused = |entry| {
+        format!("{entry} in KAFKA_CREATE_TOPICS does not have the form name:partitions:replicas[:cleanup.policy]")
+    };
     let entries = list.split(separator).map(str::trim).filter(|entry| !entry.is_empty());
     entries.map(|entry| topic(entry).ok_or_else(|| refused(entry))).collect()
 }
@@ -88,7 +91,11 @@ pub(super) async fn create_topics(node: &Node, topics: Vec<CreatableTopic>) -> V
             Ok(true) => {}
             Ok(false) => waiting.push(topic),
             Err(reason) => {
-                tracing::error!(target: "milena", "cannot create {} of KAFKA_CREATE_TOPICS: {reason}", topic.name.0);
+                tracing::error!(
+                    target: "milena",
+                    "cannot create the topic {} from KAFKA_CREATE_TOPICS: {reason}",
+                    topic.name.0
+                );
             }
         }
     }
@@ -98,7 +105,11 @@ pub(super) async fn create_topics(node: &Node, topics: Vec<CreatableTopic>) -> V
 /// Creates each topic as soon as there are enough brokers for it.
 pub(super) async fn create_topics_later(node: &Node, mut waiting: Vec<CreatableTopic>) {
     for topic in &waiting {
-        tracing::info!(target: "milena", "{} of KAFKA_CREATE_TOPICS waits for more brokers", topic.name.0);
+        tracing::info!(
+            target: "milena",
+            "The topic {} from KAFKA_CREATE_TOPICS will be created when enough brokers are running",
+            topic.name.0
+        );
     }
     while !waiting.is_empty() {
         tokio::time::sleep(LOOK_EVERY).await;

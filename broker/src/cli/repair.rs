@@ -17,7 +17,7 @@ pub(super) struct Arguments {
     /// The directory of the partition, such as /var/lib/milena/data/orders-3
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Repair the partition; without this option the damage is only listed
+    /// Repair the partition; without this option the command only lists the corruption
     #[arg(long)]
     yes: bool,
 }
@@ -41,7 +41,7 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
 
     // The lock of the log dir keeps a broker away until the repair ends.
     let log_dir = LogDir::open(Arc::new(OsDisk), Descriptors::new(1, 0), parent).map_err(|error| match error {
-        LogDirError::Locked(_) => format!("a broker uses {}: stop it first", parent.display()),
+        LogDirError::Locked(_) => format!("a broker is using {}: stop the broker first", parent.display()),
         error => error.to_string(),
     })?;
     let mut partitions = log_dir.partitions()?.into_iter();
@@ -58,31 +58,31 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
 
     let repair = log.inspect()?;
     if repair.losses().next().is_none() {
-        say(&format!("{partition} has no damaged batch."));
+        say(&format!("{partition} has no corrupt batches."));
         return Ok(());
     }
     repair.losses().for_each(|loss| say(&describe(loss)));
     for producer_id in repair.undecided_producers() {
         say(&format!(
-            "The transaction of producer {producer_id} stays open, and its marker may be lost. After the start, see \
-             kafka-transactions.sh find-hanging."
+            "The transaction of producer {producer_id} stays open, and its marker may be lost. After the broker has \
+             started, run kafka-transactions.sh find-hanging."
         ));
     }
     if !arguments.yes {
-        say("Nothing was changed. If another replica is in sync, copy that one: it has the lost records.");
-        say("Otherwise add --yes to remove the damaged bytes and keep all other records.");
+        say("Nothing was changed. If another replica is in sync, copy that replica: it has the lost records.");
+        say("Otherwise add --yes to remove the corrupt bytes and keep all other records.");
         return Ok(());
     }
 
     repair.apply()?;
-    say(&format!("{partition} is repaired. The removed bytes are in the files *.damaged of its directory."));
+    say(&format!("{partition} is repaired. The removed bytes are saved in the *.damaged files in its directory."));
     Ok(())
 }
 
 fn describe(Loss { path, bytes, offsets, .. }: &Loss) -> String {
     let damage = match bytes.end - bytes.start {
         0 => format!("batches are missing at byte {}", bytes.start),
-        count => format!("{count} bytes from byte {} on are damaged", bytes.start),
+        count => format!("{count} bytes starting at byte {} are corrupt", bytes.start),
     };
     let lost = match offsets.end - offsets.start {
         0 => "no offset is known to be lost".to_owned(),

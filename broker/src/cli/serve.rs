@@ -127,7 +127,10 @@ async fn serve(
         reason = broker.failed() => (ExitCode::FAILURE, Some(reason)),
     };
     if let Some(reason) = failure {
-        tracing::error!(target: "kafka.server.BrokerServer", "the broker cannot go on and stops: {reason}");
+        tracing::error!(
+            target: "kafka.server.BrokerServer",
+            "the broker is shutting down because of a fatal error: {reason}"
+        );
     }
     monitoring.stopping();
     broker.shutdown().await;
@@ -150,7 +153,7 @@ async fn announce(
     }
     monitoring.users_exist();
     let topics = provision::topics(variables).unwrap_or_else(|error| {
-        tracing::error!(target: "milena", "none of the listed topics is created: {error}");
+        tracing::error!(target: "milena", "cannot create any topic from KAFKA_CREATE_TOPICS: {error}");
         Vec::new()
     });
     let waiting = provision::create_topics(node, topics).await;
@@ -177,7 +180,7 @@ async fn announce(
 fn explained(error: StartError) -> String {
     match &error {
         StartError::Listener(ListenerError::Bind { address, source }) if source.kind() == ErrorKind::AddrInUse => {
-            let example = "--override listeners=PLAINTEXT://localhost:9192, or take free ports with milena dev";
+            let example = "--override listeners=PLAINTEXT://localhost:9192, or run milena dev, which picks free ports";
             let example = if address.port() == 9092 { format!(": for example {example}") } else { String::new() };
             format!("{error}. Stop the other program, or choose another port in listeners{example}")
         }
@@ -191,8 +194,9 @@ fn note_addresses_as_reached(config: &ServerConfig) {
     if let Some(first) = names.first() {
         tracing::info!(
             target: "kafka.server.KafkaConfig",
-            "clients of {names} are told the address that they reached; behind a published container port or a NAT that \
-             address is wrong: set advertised.listeners={first}://<host that clients know>:<port>",
+            "the broker advertises to each client of {names} the local address of its connection; that address is \
+             wrong behind a published container port or a NAT: set advertised.listeners={first}://<host that clients \
+             use>:<port>",
             names = names.join(", "),
         );
     }

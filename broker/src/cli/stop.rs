@@ -27,7 +27,7 @@ pub(super) struct Arguments {
     /// Only the node with this node.id
     #[arg(long)]
     node_id: Option<String>,
-    /// Only nodes with these process.roles; --node-id wins
+    /// Only nodes with these process.roles; --node-id takes precedence
     #[arg(long)]
     process_role: Option<String>,
 }
@@ -44,7 +44,7 @@ impl Arguments {
 
 pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> ExitCode {
     let Some(program) = std::env::current_exe().ok().as_deref().and_then(file_name) else {
-        return fail("cannot tell which program this is, so no other process is taken for a broker");
+        return fail("cannot determine the name of this executable, so running brokers cannot be identified");
     };
     let log_dir = daemon::log_dir(environment);
     let only = log_dir.map(|dir| fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf()));
@@ -56,13 +56,14 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
     };
     let mut brokers = match processes() {
         Ok(processes) => processes,
-        Err(error) => return fail(&format!("cannot look for brokers: {error}. Stop a broker with kill")),
+        Err(error) => return fail(&format!("cannot list the running brokers: {error}. Stop a broker with kill")),
     };
     brokers.retain(|pid| broker(*pid).is_some_and(|it| arguments.choose(&it)));
     if brokers.is_empty() {
-        let printing = log_dir.map(|dir| format!(" and prints to {}", dir.display())).unwrap_or_default();
+        let printing = log_dir.map(|dir| format!(" and that logs to {}", dir.display())).unwrap_or_default();
         return fail(&format!(
-            "no broker to stop: none is running that milena -daemon or kafka-server-start.sh started{printing}"
+            "no broker to stop: found no running broker that was started by milena -daemon or \
+             kafka-server-start.sh{printing}"
         ));
     }
     for pid in &brokers {
@@ -74,7 +75,7 @@ pub(super) fn run(arguments: &Arguments, environment: &[(String, String)]) -> Ex
     for pid in brokers {
         while broker(pid).is_some() {
             if Instant::now() > deadline {
-                return fail(&format!("process id {} was told to stop and is still running", pid.as_raw_nonzero()));
+                return fail(&format!("process id {} was sent SIGTERM but is still running", pid.as_raw_nonzero()));
             }
             std::thread::sleep(LOOK_EVERY);
         }

@@ -55,13 +55,13 @@ pub(super) enum Command {
     },
     /// Print a random UUID.
     RandomUuid,
-    /// Begin a new quorum on this stopped node, after the majority of the controllers is gone for good.
+    /// Create a new quorum on this stopped node, after the majority of the controllers is permanently lost.
     Recover(recover::Arguments),
-    /// With --dry-run: check that a start can take over the directories of an Apache Kafka.
+    /// With --dry-run: check that Milena can take over the directories of Apache Kafka at startup.
     Adopt(adoption::Arguments),
-    /// Hand the directories of this stopped node to Apache Kafka. Run it on all nodes at the same time.
+    /// Hand over the directories of this stopped node to Apache Kafka. Run it on all nodes at the same time.
     Release(adoption::Arguments),
-    /// List, print or remove the records that lie aside in the log dirs of this node.
+    /// List, print, export or remove the quarantined records in the log dirs of this node.
     Aside(aside::Arguments),
 }
 

@@ -100,16 +100,19 @@ pub(super) fn client_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>
 /// The part of `milena help` about tools.
 pub(super) fn help() -> String {
     let others = [
-        ("server-start", "Start a broker, as milena without a command"),
+        ("server-start", "Start a broker, like milena without a command"),
         ("server-stop", "The same as milena stop"),
-        (run_class::NAME, "Run one of these by the name of its Java class"),
+        (run_class::NAME, "Run one of these tools by the name of its Java class"),
     ];
     let lines = TOOLS
         .iter()
         .filter(|(name, _)| *name != CLUSTER)
         .chain(&others)
         .map(|(name, purpose)| format!("  {name:<26} {purpose}\n"));
-    format!("Kafka's tools, as kafka-<name>.sh (milena help <name> shows the options):\n{}", lines.collect::<String>())
+    format!(
+        "Tools (milena help <name> shows the options; all except schemas and verify also run as kafka-<name>.sh):\n{}",
+        lines.collect::<String>()
+    )
 }
 
 /// Makes a link to this binary for each of Kafka's scripts, with and without `.sh`.
@@ -134,7 +137,7 @@ pub(super) fn install_scripts(dir: &Path) -> ExitCode {
     };
     match install() {
         Ok(links) => {
-            say(&format!("{links} links are in {}", dir.display()));
+            say(&format!("Created {links} links in {}", dir.display()));
             ExitCode::SUCCESS
         }
         Err(error) => fail(&error.to_string()),

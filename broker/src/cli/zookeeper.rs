@@ -21,12 +21,12 @@ pub(super) fn start(arguments: &Arguments) -> ExitCode {
     let keys = file.and_then(|file| properties::parse(&fs::read(file).ok()?).ok()).unwrap_or_default();
     let value = |key: &str| keys.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
     let Ok(port) = value("clientPort").map_or(Ok(DEFAULT_PORT), str::parse) else {
-        return fail("clientPort is not the number of a port");
+        return fail("clientPort is not a valid port number");
     };
 
     match LocalRosters::of_user().start(port, value("dataDir").map(Path::new)) {
         Ok(folder) => say(&format!(
-            "No ZooKeeper is started: Milena keeps its metadata itself. New brokers of this user with \
+            "No ZooKeeper is started: Milena stores its own metadata. New brokers that this user starts with \
              zookeeper.connect=localhost:{port} find each other through {}. Brokers on other machines need a real \
              ZooKeeper, or controller.quorum.voters.",
             folder.display()
@@ -36,8 +36,9 @@ pub(super) fn start(arguments: &Arguments) -> ExitCode {
         }
         // A single broker in a read-only container needs no roster.
         Err(error) => say(&format!(
-            "No ZooKeeper is started, and no local roster can be written: {error}. One broker needs neither. For \
-             several, set TMPDIR to a writable directory, for this script and for the brokers."
+            "No ZooKeeper is started, and the local roster (the file in which new brokers find each other) cannot be \
+             written: {error}. A single broker needs neither. For several brokers, set TMPDIR to a writable \
+             directory, for this script and for the brokers."
         )),
     }
     ExitCode::SUCCESS
@@ -45,8 +46,9 @@ pub(super) fn start(arguments: &Arguments) -> ExitCode {
 
 pub(super) fn stop() -> ExitCode {
     match LocalRosters::of_user().stop() {
-        Ok(0) => say("No local roster is started."),
-        Ok(_) => say("The local roster is stopped. Running brokers go on, and new ones no longer find them."),
+        Ok(0) => say("Nothing to stop: no local roster (the file that replaces ZooKeeper) is active."),
+        Ok(_) => say("The local roster (the file that replaces ZooKeeper) is stopped. Running brokers continue, but \
+            new brokers no longer find them."),
         Err(error) => return fail(&error.to_string()),
     }
     ExitCode::SUCCESS

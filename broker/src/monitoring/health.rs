@@ -34,7 +34,7 @@ pub(super) fn serving(watched: &Watched) -> Result<&Node, String> {
     let node =
         watched.node.get().filter(|_| watched.has_users.load(Ordering::Acquire)).ok_or("the node is starting")?;
     if watched.is_stopping() {
-        return Err("the node is stopping".to_owned());
+        return Err("the node is shutting down".to_owned());
     }
     is_unfenced(node).map(|()| &**node).map_err(str::to_owned)
 }

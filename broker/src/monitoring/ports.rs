@@ -96,7 +96,10 @@ impl Ports {
 
         let jmx = ["JMX_PORT", "KAFKA_JMX_PORT"].into_iter().find(|name| environment::value(variables, name).is_some());
         if let Some(name) = jmx.filter(|_| metrics.is_empty()) {
-            tracing::warn!(target: "milena", "{name} has no effect: this broker has no JMX; {METRICS_LISTENER} serves the metrics");
+            tracing::warn!(
+                target: "milena",
+                "{name} has no effect: this broker has no JMX; set {METRICS_LISTENER} to serve metrics"
+            );
         }
         if defaults == Defaults::Pod {
             let address = Address { secure: false, host: String::new(), port: POD_PORT };
@@ -111,13 +114,13 @@ fn agent((jar, arguments): (&str, &str)) -> Result<(Address, Dialect), String> {
     let path = jar.to_lowercase();
     if !(path.contains("jmx") && ["prometheus", "exporter"].iter().any(|word| path.contains(word))) {
         return Err(format!(
-            "-javaagent:{jar} has no effect: this broker has no JVM; {METRICS_LISTENER} serves the metrics"
+            "-javaagent:{jar} has no effect: this broker has no JVM; set {METRICS_LISTENER} to serve metrics"
         ));
     }
 
-    let closed = |reason: String| format!("the port of the JMX exporter stays closed: {reason}");
-    let (address, file) =
-        agent_address(arguments).ok_or_else(|| closed(format!("{arguments} is not [HOST:]PORT:FILE")))?;
+    let closed = |reason: String| format!("cannot serve metrics on the port of the JMX exporter: {reason}");
+    let (address, file) = agent_address(arguments)
+        .ok_or_else(|| closed(format!("{arguments} does not have the form [HOST:]PORT:FILE")))?;
     let text = fs::read(file).map_err(|error| closed(format!("{file}: {error}")))?;
     let rules = Rules::parse(&String::from_utf8_lossy(&text)).map_err(|reason| closed(format!("{file}: {reason}")))?;
     Ok((address, Dialect::Rules(rules)))
@@ -144,7 +147,7 @@ fn reporter(config: &ServerConfig) -> Option<Result<(Address, Dialect), String>>
         let address = own("listener").unwrap_or("http://:8080").parse()?;
         Ok((address, Dialect::Reporter(Allowlist::new(own("allowlist").unwrap_or(".*"))?)))
     };
-    let closed = |reason: String| format!("the port of Strimzi's Metrics Reporter stays closed: {reason}");
+    let closed = |reason: String| format!("cannot serve metrics on the port of Strimzi's Metrics Reporter: {reason}");
     (is_named && is_enabled).then(|| read().map_err(closed))
 }
 

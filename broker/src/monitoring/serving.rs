@@ -42,7 +42,7 @@ pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watch
             .or_else(|error| if origin == Origin::Default { Bound::new(&address.host, 0, None) } else { Err(error) });
         let served =
             bound.and_then(|it| it.serve("metrics", limits, || move |request| Arc::clone(&port).answer(request)));
-        served.map_err(|error| format!("the metrics cannot listen on {address}: {error}"))
+        served.map_err(|error| format!("the metrics server cannot listen on {address}: {error}"))
     });
 
     match served {
@@ -67,7 +67,7 @@ impl Port {
 
     async fn answer(self: Arc<Self>, request: Request) -> Response {
         if !["GET", "HEAD"].contains(&request.method.as_str()) {
-            return Response::text(405, "only GET is served\n").with_header("allow", "GET, HEAD");
+            return Response::text(405, "only GET is supported\n").with_header("allow", "GET, HEAD");
         }
         let verdict = match request.path.trim_end_matches('/') {
             "/healthz" | "/-/healthy" => health::makes_progress(&self.watched).await,
@@ -94,7 +94,9 @@ impl Port {
     }
 
     async fn report(&self) -> Response {
-        let Ok(_turn) = self.reports.try_acquire() else { return Response::text(503, "too many reports at once\n") };
+        let Ok(_turn) = self.reports.try_acquire() else {
+            return Response::text(503, "too many concurrent report requests\n");
+        };
         let report = report::gather(&self.watched).await;
         Response::new(200, "application/json", serde_json::to_vec(&report).expect("a report is plain data"))
     }
@@ -103,7 +105,7 @@ impl Port {
         let mut dialect = Arc::clone(&self.dialect).lock_owned().await;
         // Gather on the broker's runtime, which owns the connections to other brokers.
         let Ok(facts) = self.watched.runtime.spawn(Facts::gather(Arc::clone(&self.watched), self.detail)).await else {
-            return Response::text(503, "the node is stopping\n");
+            return Response::text(503, "the node is shutting down\n");
         };
 
         let is_zipped = request.header("accept-encoding").is_some_and(|accepted| accepted.contains("gzip"));

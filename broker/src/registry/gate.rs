@@ -24,7 +24,7 @@ impl Gate {
         let (status, body) = if let Some(body) = self.room.for_answer(body) {
             (status, body)
         } else {
-            let refusal = unavailable("other large answers are still being sent");
+            let refusal = unavailable("other large responses are still being sent");
             (refusal.status, refusal.body.into())
         };
         let response = milena_http::Response::new(status, policy::content_type(&http), body)
@@ -41,7 +41,7 @@ impl Gate {
         let _room = self
             .room
             .for_request(Request::weight(&http.body))
-            .ok_or_else(|| unavailable("too many large requests wait"))?;
+            .ok_or_else(|| unavailable("too many large requests are waiting"))?;
         let method = if http.method == "HEAD" { "GET" } else { http.method.as_str() };
         let target = if http.query.is_empty() { http.path.clone() } else { format!("{}?{}", http.path, http.query) };
         let request = Request::parse(method, &target, &http.body)?;

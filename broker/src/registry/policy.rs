@@ -43,7 +43,7 @@ impl Entry {
                 return Ok(Self::Open { may_write: anonymous != Anonymous::Read, is_local });
             }
             None => {
-                "the cluster has no login, so everybody who reaches the schema registry could use it: set \
+                "the cluster has no authentication, so anyone who can reach the schema registry could use it: set \
                  schema.registry.anonymous.access to read or write, or use a loopback address"
             }
             Some(_) if anonymous != Anonymous::None => {
@@ -61,11 +61,12 @@ impl Entry {
     /// Checks the headers that do not concern the login.
     pub(super) fn check(&self, request: &Request) -> Result<(), Response> {
         if request.header("origin").is_some() {
-            return Err(Response::error(403, 40301, "The registry does not answer web pages."));
+            return Err(Response::error(403, 40301, "The registry does not accept requests from web pages."));
         }
         // Refusing other names prevents DNS rebinding.
         if matches!(self, Self::Open { is_local: true, .. }) && !request.header("host").is_some_and(is_local_name) {
-            let message = "A registry on a loopback address answers only to localhost and to IP addresses.";
+            let message =
+                "A registry on a loopback address accepts only localhost or an IP address in the Host header.";
             return Err(Response::error(403, 40301, message));
         }
         if let Some(header) = request.header("content-type").filter(|_| !request.body.is_empty()) {
@@ -113,7 +114,7 @@ mod tests {
             ("http://127.0.0.1:1", false, Anonymous::None, open(true, true)),
             ("http://[::1]:1", false, Anonymous::Read, open(false, true)),
             ("http://:1", false, Anonymous::Write, open(true, false)),
-            ("https://:1", false, Anonymous::None, Err("has no login")),
+            ("https://:1", false, Anonymous::None, Err("has no authentication")),
             ("http://localhost:1", true, Anonymous::None, login()),
             ("https://:1", true, Anonymous::None, login()),
             ("http://:1", true, Anonymous::None, Err("unencrypted")),

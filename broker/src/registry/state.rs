@@ -34,7 +34,8 @@ impl State {
             Read::Batches(batches) => batches,
             Read::NoTopic | Read::Diverged => {
                 if from.is_some() {
-                    tracing::warn!(target: LOGGER, "The topic of the schema registry was replaced, or has lost records");
+                    tracing::warn!(target: LOGGER, "The topic of the schema registry was replaced or has lost \
+                        records. The registry reads the topic again");
                     self.restart(Load::default(), true);
                 }
                 self.is_loaded = matches!(read, Read::NoTopic);
@@ -97,9 +98,11 @@ impl State {
 
 fn warn_of(Losses { missing, changed }: Losses) {
     if missing > 0 {
-        tracing::warn!(target: LOGGER, "The topic of the schema registry has lost {missing} ids. They stay reserved: import their schemas again");
+        tracing::error!(target: LOGGER, "The topic of the schema registry has lost {missing} schema ids. The ids stay \
+            reserved: import their schemas again");
     }
     if changed > 0 {
-        tracing::warn!(target: LOGGER, "The topic of the schema registry now has other schemas for {changed} ids. Older records with these ids are decoded wrongly");
+        tracing::error!(target: LOGGER, "The topic of the schema registry now has different schemas for {changed} ids. \
+            Older records with these ids are decoded incorrectly");
     }
 }

@@ -114,7 +114,7 @@ impl Store {
 
     /// Answers from the end of the topic. Cancel-safe, but a change may still take effect.
     pub(super) async fn answer(&self, call: &Call<'_>) -> Response {
-        let Ok(_place) = self.waiting.try_acquire() else { return unavailable("too many requests wait") };
+        let Ok(_place) = self.waiting.try_acquire() else { return unavailable("too many requests are waiting") };
         let limit = if call.request.is_write() { WRITE_TIMEOUT } else { READ_TIMEOUT };
         let mut obstacle = "it is still reading its topic, or earlier changes are waiting".to_owned();
         let settled = timeout(limit, Box::pin(self.settle(call, &mut obstacle))).await;
@@ -145,11 +145,11 @@ impl Store {
                     is_in_doubt = true;
                 }
                 Err(failure) if !failure.may_pass => {
-                    return Response::error(500, 50001, format!("The schema registry fails: {}.", failure.message));
+                    return Response::error(500, 50001, format!("The schema registry failed: {}.", failure.message));
                 }
                 _ if is_in_doubt => {}
                 Ok(Attempt::Again) => {
-                    "the topic ends with records that are not committed, or others write all the time"
+                    "the topic ends with records that are not committed, or other writers keep appending to it"
                         .clone_into(obstacle);
                 }
                 Err(failure) => *obstacle = failure.message,
@@ -292,12 +292,12 @@ impl Store {
 
             let unfitness = self.unfitness();
             if let Some(reason) = unfitness.as_ref().filter(|_| unfitness != report.unfitness) {
-                tracing::warn!(target: LOGGER, "The schema registry serves only reads: {reason}");
+                tracing::warn!(target: LOGGER, "The schema registry is read-only: {reason}");
             }
             report.unfitness = unfitness;
             let lost_ids = self.state.borrow().image.lost_ids();
             if let Some(reason) = lost_ids.as_ref().filter(|_| report.lost_ids.is_none()) {
-                tracing::warn!(target: LOGGER, "The schema registry gives out no new ids: {reason}");
+                tracing::warn!(target: LOGGER, "The schema registry cannot assign new schema ids: {reason}");
             }
             report.lost_ids = lost_ids;
             _ = self.save_lost_ids().await;
@@ -321,7 +321,8 @@ impl Store {
     fn unfitness(&self) -> Option<String> {
         let unreadable = self.state.borrow().unreadable;
         topic::unfitness(&self.node).or_else(|| {
-            (unreadable > 0).then(|| format!("{unreadable} batches of the topic cannot be read, and may have ids"))
+            (unreadable > 0)
+                .then(|| format!("{unreadable} batches of the topic cannot be read, and may contain schema ids"))
         })
     }
 
@@ -344,10 +345,13 @@ impl Store {
     ) -> Result<T, Failure> {
         let mut task = JoinSet::new();
         task.spawn_on(work, &self.runtime);
-        task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Failure::passing("the node is stopping")))
+        task.join_next()
+            .await
+            .and_then(Result::ok)
+            .unwrap_or_else(|| Err(Failure::passing("the node is shutting down")))
     }
 }
 
 pub(super) fn unavailable(reason: &str) -> Response {
-    Response::error(503, 50002, format!("The schema registry cannot answer now: {reason}."))
+    Response::error(503, 50002, format!("The schema registry is temporarily unavailable: {reason}."))
 }

@@ -171,7 +171,7 @@ async fn read_body(mut body: Incoming, limits: Limits, share: &mut Share<'_>) ->
         }
         share.resize(whole.as_ref().map_or(0, Vec::capacity));
     }
-    whole.map(Bytes::from).ok_or_else(|| Response::text(503, "Too many large requests are open.\n"))
+    whole.map(Bytes::from).ok_or_else(|| Response::text(503, "Too many large requests are in progress.\n"))
 }
 
 fn encode(response: Response, answering: Rc<()>) -> hyper::Response<Outgoing> {

@@ -147,7 +147,7 @@ impl<'a> Groups<'a> {
             match char {
                 '\\' => expanded.push(chars.next().ok_or("a replacement ends with a backslash")?),
                 '$' => {
-                    let missing = || PatternError(format!("{replacement} names a group that does not exist"));
+                    let missing = || PatternError(format!("{replacement} refers to a group that does not exist"));
                     let (number, rest) = self.reference(chars.as_str()).ok_or_else(missing)?;
                     expanded += self.get(number).unwrap_or_default();
                     chars = rest.chars();

@@ -35,7 +35,7 @@ pub enum FrameError {
         max: i32,
     },
     /// The peer ended the stream inside a frame, or the socket failed.
-    #[error("the connection broke: {0}")]
+    #[error("the connection was lost: {0}")]
     Io(#[from] io::Error),
 }
 

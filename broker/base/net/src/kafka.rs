@@ -28,10 +28,10 @@ pub enum RequestError {
     #[error(transparent)]
     Broken(#[from] io::Error),
     /// The answer has another correlation id.
-    #[error("The node answered another request")]
+    #[error("The node responded to a different request")]
     OtherAnswer,
     /// The answer is malformed, or would take too much memory.
-    #[error("The answer cannot be read: {0}")]
+    #[error("The response cannot be read: {0}")]
     Unreadable(String),
     /// The two sides have no version in common that can express the request. Nothing was sent.
     #[error("{0}")]

@@ -57,7 +57,7 @@ impl Api {
     pub fn in_pod() -> Result<Self, String> {
         let variable = |name: &str| {
             let value = env::var(name).ok().filter(|value| !value.is_empty());
-            value.ok_or_else(|| format!("{name} is not set, so this is not a pod of Kubernetes"))
+            value.ok_or_else(|| format!("{name} is not set, so this is not a Kubernetes pod"))
         };
         let origin = origin(&variable("KUBERNETES_SERVICE_HOST")?, &variable("KUBERNETES_SERVICE_PORT")?)?;
         let account = PathBuf::from(variable(SERVICE_ACCOUNT_VARIABLE).as_deref().unwrap_or(SERVICE_ACCOUNT));
@@ -116,15 +116,17 @@ impl Api {
     fn answer(&self, response: Result<Response<Body>, ureq::Error>) -> Result<Value, Error> {
         let failed = |error: ureq::Error| Error {
             status: None,
-            message: format!("no answer from the Kubernetes API at {}: {error}", self.origin),
+            message: format!("no response from the Kubernetes API at {}: {error}", self.origin),
         };
         let mut response = response.map_err(failed)?;
         let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
         if !response.status().is_success() {
             return Err(Error::of_refusal(response.status(), &body.unwrap_or_default()));
         }
-        serde_json::from_slice(&body.map_err(failed)?)
-            .map_err(|_| Error { status: Some(response.status().as_u16()), message: "it is not JSON".to_owned() })
+        serde_json::from_slice(&body.map_err(failed)?).map_err(|_| Error {
+            status: Some(response.status().as_u16()),
+            message: "the response is not JSON".to_owned(),
+        })
     }
 }
 
@@ -141,7 +143,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.status {
-            Some(status) => write!(formatter, "the Kubernetes API answers {status}: {}", self.message),
+            Some(status) => write!(formatter, "the Kubernetes API returned {status}: {}", self.message),
             None => formatter.write_str(&self.message),
         }
     }

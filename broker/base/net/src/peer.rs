@@ -203,7 +203,7 @@ impl PeerStream {
                     let length = i32::from_be_bytes(*length);
                     let size = usize::try_from(length).ok().filter(|size| *size <= max_bytes);
                     Some(size.ok_or_else(|| {
-                        io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {length} bytes"))
+                        io::Error::new(io::ErrorKind::InvalidData, format!("invalid frame size of {length} bytes"))
                     })?)
                 }
                 None => None,

@@ -122,8 +122,8 @@ pub fn is_private(url: &str) -> bool {
 fn explained(error: Error) -> String {
     match error {
         Error::Io(error) => error.to_string(),
-        Error::Timeout(_) => "the time is over".to_owned(),
-        Error::BodyExceedsLimit(limit) => format!("the answer has more than {limit} bytes"),
+        Error::Timeout(_) => "the request timed out".to_owned(),
+        Error::BodyExceedsLimit(limit) => format!("the response is larger than {limit} bytes"),
         other => other.to_string(),
     }
 }

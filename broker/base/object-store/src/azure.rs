@@ -69,7 +69,7 @@ impl AzureConfig {
         let url = url.filter(|url| url.path() == "/" || !url.host().unwrap_or_default().contains(".blob."));
         url.filter(|_| is_plain(&self.container) && self.account.as_deref().is_none_or(is_plain)).ok_or_else(|| {
             Failure::Other.because(
-                "rsm.config.storage.azure.container.name and the account's name or endpoint must make a valid URL. An \
+                "rsm.config.storage.azure.container.name and the account's name or endpoint must form a valid URL. An \
                  endpoint begins with http:// or https://, and contains no container and no SAS token",
             )
         })
@@ -85,7 +85,7 @@ impl AzureConfig {
             (None, Some(token)) => {
                 let pairs = split_sas(token).ok().filter(|pairs| pairs.iter().any(|(name, _)| name == "sig"));
                 let pairs = pairs.filter(|_| token.len() <= SAS_BYTES_MAX);
-                pairs.map(AzureCredential::SASToken).ok_or("the SAS token must be a query with a sig")
+                pairs.map(AzureCredential::SASToken).ok_or("the SAS token must be a query string with a sig parameter")
             }
             (None, None) => return self.identity(),
         };

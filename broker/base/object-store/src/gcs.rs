@@ -95,7 +95,7 @@ impl Gcs {
         let endpoint = config.endpoint.as_deref().unwrap_or(ENDPOINT).trim_end_matches('/');
         let url = plain_url(endpoint).filter(|_| is_plain(&config.bucket)).ok_or_else(|| {
             Failure::Other.because(
-                "rsm.config.storage.gcs.endpoint.url must begin with http:// or https://, and make a valid URL with \
+                "rsm.config.storage.gcs.endpoint.url must begin with http:// or https://, and form a valid URL with \
                  rsm.config.storage.gcs.bucket.name",
             )
         })?;

@@ -78,7 +78,7 @@ impl S3Config {
         let url = if self.is_path_style { url } else { url.replacen("://", &format!("://{}.", self.bucket), 1) };
         plain_url(&url).filter(|_| is_plain(&self.bucket) && is_plain(self.region())).ok_or_else(|| {
             Failure::Other.because(
-                "rsm.config.storage.s3.endpoint.url must begin with http:// or https://, and make a valid URL with \
+                "rsm.config.storage.s3.endpoint.url must begin with http:// or https://, and form a valid URL with \
                  rsm.config.storage.s3.bucket.name and rsm.config.storage.s3.region",
             )
         })

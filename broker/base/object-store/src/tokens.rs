@@ -69,7 +69,7 @@ impl<T> Tokens<T> {
             kind.because(format_args!("cannot get a token: {error}"))
         })?;
         let (token, lifetime) = parse(&answer).ok_or_else(|| {
-            Failure::Other.because("cannot get a token: the answer has no valid access_token and expires_in")
+            Failure::Other.because("cannot get a token: the response has no valid access_token and expires_in")
         })?;
         let (credential, lifetime) = (Arc::new((self.credential_of)(token)), lifetime.min(LIFETIME_MAX));
         Ok(Token { credential, renew_at: now + lifetime / 2, expires_at: now + lifetime })

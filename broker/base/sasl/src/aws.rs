@@ -93,7 +93,7 @@ impl Signer {
 
         let region = settings.text(REGION);
         if region.is_some_and(|region| !is_region(region)) {
-            return Err(ConfigError(format!("{REGION} must name a region, such as eu-west-1")));
+            return Err(ConfigError(format!("{REGION} must be a region, such as eu-west-1")));
         }
         let key = match [KEY_ID, SECRET_KEY, SESSION_TOKEN].map(|key| settings.text(key)) {
             [Some(id), Some(secret), session_token] => Key::Own(AccessKey::new(id, secret, session_token)),
@@ -114,11 +114,13 @@ impl Signer {
             (Key::Own(key), _) => key.clone(),
             (Key::OfNode(node), Some(_)) => node.current()?,
             (Key::OfNode(_), None) => {
-                return Err(format!("only hosts of MSK get the node's credentials: set {KEY_ID} and {SECRET_KEY}"));
+                return Err(format!(
+                    "the node's credentials are used only for MSK hosts: set {KEY_ID} and {SECRET_KEY}"
+                ));
             }
         };
         let region = self.region.as_deref().or(region_of(&host));
-        let region = region.ok_or_else(|| format!("the name of the host has no region: set {REGION}"))?;
+        let region = region.ok_or_else(|| format!("the host name contains no region: set {REGION}"))?;
         let now = jiff::Timestamp::from_millisecond(now_ms).map_err(|error| error.to_string())?;
 
         let url = signed_url(&key, region, &now.strftime("%Y%m%dT%H%M%SZ").to_string());

@@ -134,7 +134,7 @@ impl Modules {
             let mechanism = settings.mechanism.map_or("", Mechanism::name).to_lowercase();
             ConfigError(format!(
                 "Could not find a 'KafkaServer' or '{own}' entry in the JAAS configuration: set \
-                 listener.name.{listener}.{mechanism}.{KEY}, or name a file with such an entry by \
+                 listener.name.{listener}.{mechanism}.{KEY}, or specify a file with such an entry in \
                  KAFKA_OPTS=-D{PROPERTY}=FILE"
             ))
         })

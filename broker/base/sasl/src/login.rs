@@ -122,7 +122,7 @@ impl Login {
         let modules = modules(settings).map_err(|error| explained(error.0))?;
         check_mechanism(mechanism, &modules.1)?;
         let option = |name| {
-            let missing = || ConfigError(format!("the JAAS configuration lacks the option {name}"));
+            let missing = || ConfigError(format!("the JAAS configuration is missing the option {name}"));
             modules.option(mechanism, name).ok_or_else(missing)
         };
         let (user, password) = (option("username").map(str::to_owned), option("password").map(Secret::new));

@@ -78,7 +78,8 @@ impl Replace {
         let pattern = Pattern::new(source).map_err(|error| error.to_string())?;
         if source.contains("[[:") {
             tracing::warn!(
-                "As in Java, [:name:] in the rule {source} is a list of letters. Write a class as \\p{{Alnum}}"
+                "As in Java, [:name:] in the rule {source} is a list of characters, not a character class. Write a \
+                 class as \\p{{Alnum}}"
             );
         }
         let case = match flag {

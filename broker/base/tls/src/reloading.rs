@@ -72,7 +72,10 @@ impl Tls {
             (Err(error), Some(earlier)) => {
                 let in_part = earlier.with_truststore_of(&state.settings).map(Arc::new);
                 let stays = if in_part.is_ok() { "keystore stays" } else { "keystore and truststore stay" };
-                tracing::error!(target: LOGGER, "The earlier {stays} in use: {error}");
+                tracing::error!(
+                    target: LOGGER,
+                    "Reloading the TLS files failed, so the previous {stays} in use: {error}"
+                );
                 in_part.unwrap_or(earlier)
             }
         };

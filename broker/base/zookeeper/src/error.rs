@@ -9,19 +9,19 @@ pub enum Error {
     #[error("\"{0}\" is not of the form host:port,host:port/chroot")]
     ConnectString(String),
     /// No server opened a session. The text names each one with its reason.
-    #[error("ZooKeeper does not answer at {0}")]
+    #[error("ZooKeeper does not respond at {0}")]
     Unreachable(String),
     /// The configuration forbids a plain connection.
-    #[error("zookeeper.ssl.client.enable is set, and Milena does not speak TLS to ZooKeeper")]
+    #[error("zookeeper.ssl.client.enable is set, but Milena does not support TLS to ZooKeeper")]
     NeedsTls,
     /// A request has no answer. It may have been carried out.
-    #[error("the connection to ZooKeeper broke: {0}")]
+    #[error("the connection to ZooKeeper was lost: {0}")]
     Broken(#[from] io::Error),
     /// A file of the local roster cannot be written.
-    #[error("the local roster cannot be written: {0}")]
+    #[error("the local roster (the file that replaces ZooKeeper) cannot be written: {0}")]
     Local(io::Error),
     /// The ensemble answered with an error.
-    #[error("ZooKeeper refuses a request for {path}: {reason}")]
+    #[error("ZooKeeper rejected a request for {path}: {reason}")]
     Refused {
         /// The znode.
         path: String,
@@ -29,18 +29,19 @@ pub enum Error {
         reason: String,
     },
     /// Another program wrote the roster.
-    #[error("{0} cannot be read; delete it, or name another chroot in zookeeper.connect")]
+    #[error("{0} cannot be read; delete it, or use another chroot in zookeeper.connect")]
     Unreadable(String),
     /// The znodes of a Kafka exceed this many bytes.
-    #[error("Kafka's znodes take more than {0} bytes")]
+    #[error("Kafka's znodes are larger than {0} bytes")]
     TooLarge(usize),
     /// Neither Milena nor Apache Kafka has registered a broker.
     #[error("no broker is registered in ZooKeeper at {0}; check the chroot, or use --bootstrap-server")]
     NoBrokers(String),
     /// Brokers of an Apache Kafka have sessions under the chroot.
     #[error(
-        "an Apache Kafka is running under zookeeper.connect={ensemble} (broker ids {ids}), and this node cannot join it; nothing was \
-         written. Stop that Kafka, or change the line on all new nodes to zookeeper.connect={ensemble}/milena-cluster"
+        "an Apache Kafka cluster is running under zookeeper.connect={ensemble} (broker ids {ids}), and this node \
+         cannot join it; nothing was written. Stop that cluster, or change the setting on all new nodes to \
+         zookeeper.connect={ensemble}/milena-cluster"
     )]
     KafkaRuns {
         /// The connect string.
@@ -50,15 +51,15 @@ pub enum Error {
     },
     /// A node with another disk has a session under this node's id.
     #[error(
-        "another node with broker.id={0} is running under this zookeeper.connect. If this node is a further \
-         one, give it a broker.id of its own and a new directory in log.dirs"
+        "another node with broker.id={0} is running under this zookeeper.connect. If this is an additional node, give \
+         it its own broker.id and a new directory in log.dirs"
     )]
     IdTaken(i32),
     /// A new node was given the id of another cluster.
     #[error(
-        "this new node has the cluster id {ours}, and another cluster ({theirs}) meets under its zookeeper.connect. To \
-         join that one, start the node without CLUSTER_ID on a new directory in log.dirs; to stay apart, name another \
-         chroot"
+        "this new node has the cluster id {ours}, but another cluster ({theirs}) is registered under its \
+         zookeeper.connect. To join that cluster, start the node without CLUSTER_ID on a new directory in log.dirs; \
+         to run a separate cluster, use another chroot"
     )]
     OtherClusterId {
         /// From the environment or the log dirs.
@@ -68,9 +69,9 @@ pub enum Error {
     },
     /// The roster is not that of this node's cluster.
     #[error(
-        "this node belongs to the cluster {ours}, and another cluster ({theirs}) meets under its zookeeper.connect. \
-         Clusters never merge, and both may hold records, so keep the log dirs of all nodes. Give one cluster another \
-         chroot, or stop the nodes of the other cluster and delete {roster}"
+        "this node belongs to the cluster {ours}, but another cluster ({theirs}) is registered under its \
+         zookeeper.connect. Clusters never merge, and both may contain records, so keep the log dirs of all nodes. \
+         Give one cluster another chroot, or stop the nodes of the other cluster and delete {roster}"
     )]
     OtherCluster {
         /// The cluster id of this node.

@@ -116,7 +116,7 @@ impl LocalRosters {
         if found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() && found.mode() & 0o777 == 0o700 {
             return Ok(());
         }
-        let reason = format!("{} is not a directory that only this user can enter", self.home.display());
+        let reason = format!("{} is not a directory that only this user can access", self.home.display());
         Err(io::Error::new(ErrorKind::AlreadyExists, reason))
     }
 

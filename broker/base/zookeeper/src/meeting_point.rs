@@ -101,7 +101,7 @@ impl MeetingPoint {
                 return Err(Error::KafkaRuns { ensemble: self.ensemble.to_string(), ids });
             }
             if !std::mem::replace(&mut has_said, true) {
-                tracing::info!("Waiting up to {patience:?} for brokers of an Apache Kafka to leave ZooKeeper: {ids}");
+                tracing::info!("Waiting up to {patience:?} for Apache Kafka brokers to leave ZooKeeper: {ids}");
             }
             sleep(LOOK_AGAIN).await;
         }
@@ -120,8 +120,8 @@ impl MeetingPoint {
         self.store.create(&format!("{new_path}/{:x}", self.store.session_id()), &[], Lifetime::Ephemeral).await?;
         if brokers > 1 {
             tracing::info!(
-                "ZooKeeper names no cluster. This node waits up to {patience:?} for the nodes of an existing one, unless \
-                 {brokers} new nodes meet earlier"
+                "No cluster is registered in ZooKeeper. This node waits up to {patience:?} for the nodes of an \
+                 existing cluster, or until {brokers} new nodes have registered"
             );
         }
 
@@ -149,7 +149,8 @@ impl MeetingPoint {
                 let is_listed = self.members().await?.iter().any(|member| member.node_id == id);
                 if is_gone && is_listed {
                     tracing::warn!(
-                        "No node of the cluster that ZooKeeper names is running: this one replaces node {id}"
+                        "No node of the cluster that is registered in ZooKeeper is running, so this node replaces \
+                         node {id}"
                     );
                 }
                 if is_gone || !is_listed {
@@ -218,9 +219,9 @@ impl MeetingPoint {
             }
             if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
                 tracing::info!(
-                    "Waiting for a node of the cluster {} that the roster names; not reached: {}. Start one of them. If \
-                     they have all lost their disks, start them with new ones while this node waits. To found another \
-                     cluster instead, name another chroot, or delete {}",
+                    "Waiting for a node of the cluster {} that is registered under zookeeper.connect; unreachable \
+                     nodes: {}. Start one of them. If they have all lost their disks, start them with new disks while \
+                     this node waits. To create a new cluster instead, use another chroot, or delete {}",
                     roster.cluster_id,
                     silent.unwrap_or_default().join(", "),
                     self.place()
@@ -237,7 +238,7 @@ impl MeetingPoint {
         if self.store.is_local() {
             for Address { host, port } in &self.ensemble.servers {
                 if PeerStream::connect(host, *port, CONNECT_TIMEOUT).await.is_ok() {
-                    return Err(std::io::Error::other("a ZooKeeper has replaced the local roster").into());
+                    return Err(std::io::Error::other("a ZooKeeper server has replaced the local roster").into());
                 }
             }
         }

@@ -150,7 +150,7 @@ fn body_of(frame: Bytes, xid: i32, path: &str) -> Result<Option<Bytes>, Error> {
         0 => return Ok(Some(body)),
         NO_NODE | NODE_EXISTS | BAD_VERSION => return Ok(None),
         CONNECTION_LOSS | SESSION_EXPIRED => return Err(io::Error::other("the session has ended").into()),
-        NO_AUTH | AUTH_REQUIRED => "it asks for authentication, which Milena does not offer to ZooKeeper".to_owned(),
+        NO_AUTH | AUTH_REQUIRED => "it requires authentication, which Milena does not support for ZooKeeper".to_owned(),
         code => format!("error {code}"),
     };
     Err(Error::Refused { path: path.to_owned(), reason })
@@ -165,7 +165,7 @@ async fn exchange(stream: &mut PeerStream, request: &[u8]) -> io::Result<Bytes> 
 }
 
 pub(crate) fn understood<T>(decoded: Option<T>) -> io::Result<T> {
-    decoded.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the answer is not ZooKeeper's"))
+    decoded.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the response is not a valid ZooKeeper response"))
 }
 
 /// `localhost` may also mean `::1` on a machine without IPv6.

@@ -71,8 +71,8 @@ impl Client {
 }
 
 fn unsupported() -> Error {
-    let message = "The broker has no mirrors: it is an Apache Kafka or an older Milena. \
-                   Name the Milena that copies, and not the source.";
+    let message = "The broker does not support mirrors: it runs Apache Kafka or an older Milena. Connect to the \
+        destination Milena cluster, not to the source.";
     Error::local("UnsupportedVersionException", message)
 }
 
@@ -83,7 +83,8 @@ fn encode(request: &Request, time: Duration) -> Result<OwnRequest, Error> {
 }
 
 fn decode(body: Bytes) -> Result<Answer, Error> {
-    let unreadable = |why: String| Error::local("InvalidRequestException", format!("The answer cannot be read: {why}"));
+    let unreadable =
+        |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));
     let (code, rest) = body.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
     match i16::from_be_bytes(*code) {
         0 => serde_json::from_slice(rest).map_err(|error| unreadable(error.to_string())),

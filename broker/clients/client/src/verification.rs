@@ -18,11 +18,11 @@ impl Client {
     /// The broker refuses, or does not lead the partition. `UnsupportedVersionException` if it is a Kafka or an older Milena.
     pub async fn verify(&mut self, leader: i32, request: &Request) -> Result<Option<Verification>, Error> {
         let invalid =
-            |why: String| Error::local("InvalidRequestException", format!("The answer cannot be read: {why}"));
+            |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));
         let body = serde_json::to_vec(request).map_err(|error| invalid(error.to_string()))?;
         let request = OwnRequest { key: KEY, body, milena_version: MILENA_VERSION, time: ANSWER_TIME };
         let Some(answer) = self.ask_own(To::Node(leader), &request).await? else {
-            let message = format!("Broker {leader} cannot compare replicas: it is an Apache Kafka or an older Milena.");
+            let message = format!("Broker {leader} cannot compare replicas: it runs Apache Kafka or an older Milena.");
             return Err(Error::local("UnsupportedVersionException", message));
         };
 

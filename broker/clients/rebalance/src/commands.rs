@@ -41,19 +41,19 @@ pub struct Rebalance {
 
 #[derive(Debug, Args)]
 struct Options {
-    /// Brokers of the cluster; the first one that answers is asked
+    /// Brokers of the cluster; the first broker that responds is used
     #[arg(long, default_value = "localhost:9092", value_name = "host:port,…", value_delimiter = ',')]
     bootstrap_server: Vec<String>,
     /// A client's properties file with security.protocol, ssl.* and sasl.*
     #[arg(long, value_name = "file")]
     command_config: Option<PathBuf>,
-    /// Limit the copying to this rate for each broker
+    /// Limit replication to this rate for each broker
     #[arg(long, value_name = "bytes/s", value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
     throttle: Option<u64>,
-    /// Leave this share of each disk free
+    /// Leave this percentage of each disk free
     #[arg(long, value_name = "percent", default_value_t = KEEP_FREE_PERCENT, value_parser = clap::value_parser!(u8).range(..=100))]
     keep_free: u8,
-    /// Do not ask before the changes begin
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
     /// Print the plan with every move, and change nothing
@@ -110,8 +110,8 @@ impl Options {
             say("This was a dry run. Nothing was changed.");
             return Ok(false);
         }
-        if !self.yes && !terminal::ask("Go on?") {
-            return Err(refusal("Nothing was changed. --yes goes on without the question."));
+        if !self.yes && !terminal::ask("Continue?") {
+            return Err(refusal("Nothing was changed. Add --yes to skip the confirmation."));
         }
         say("If this command is interrupted, run it again: it continues, and removes the throttle.");
         Ok(true)
@@ -179,9 +179,9 @@ async fn connect(
                 return Ok(Client::new(settings, addresses, Servers::Brokers, |_| ()));
             }
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                trouble.push(format!("{server} refuses the login: {error}"));
+                trouble.push(format!("{server} rejected the login: {error}"));
             }
-            Err(error) => trouble.push(format!("{server} does not answer: {error}")),
+            Err(error) => trouble.push(format!("{server} does not respond: {error}")),
         }
     }
     Err(refusal(trouble.join("; ")))

@@ -49,7 +49,7 @@ pub async fn plan_decommission(client: &mut Client, id: i32, keep_free_percent: 
     let (layout, state) = (&survey.layout, survey.layout.broker(id).map(|broker| broker.state));
     if survey.has_hidden_topics {
         return Err(refusal(format!(
-            "This user may not describe every topic, so replicas could remain on broker {id}."
+            "This user is not authorized to describe every topic, so replicas could remain on broker {id}."
         )));
     }
 
@@ -64,8 +64,8 @@ pub async fn plan_decommission(client: &mut Client, id: i32, keep_free_percent: 
     if vote.is_some() {
         if !features.iter().any(|feature| &*feature.name == "kraft.version" && feature.max_version_level >= 1) {
             return Err(refusal(format!(
-                "Node {id} votes in the quorum, and the voters are fixed. Make them changeable first: \
-                 milena features --bootstrap-server HOST:PORT upgrade --feature kraft.version=1"
+                "Node {id} is a voter of a static quorum. Upgrade to a dynamic quorum first: milena features \
+                 --bootstrap-server HOST:PORT upgrade --feature kraft.version=1"
             )));
         }
         await_majority(client, id).await?;
@@ -179,13 +179,14 @@ fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
 
     let layout = &layout;
     if layout.brokers.iter().all(|broker| broker.id == id || broker.state == State::Down) {
-        return Err(refusal(format!("Broker {id} is the last broker that runs.")));
+        return Err(refusal(format!("Broker {id} is the last running broker.")));
     }
     let offline: Vec<_> = layout.on(id).filter(|it| it.leader.is_none()).map(|it| &it.name).collect();
     if !offline.is_empty() {
         let offline = some(&offline);
         return Err(refusal(format!(
-            "No leader can send the records of {offline}. Start a broker that has them, or delete their topics."
+            "Cannot copy partitions that have no leader: {offline}. Start a broker that has their records, or delete \
+             their topics."
         )));
     }
 
@@ -193,8 +194,8 @@ fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
         if !layout.brokers.iter().any(|it| it.state == State::Open && !partition.replicas.contains(&it.id)) {
             let (name, replicas) = (&partition.name, counted(partition.replicas.len(), "replica"));
             return Err(refusal(format!(
-                "Too few brokers would remain: {name} has {replicas}, and no other broker can take the one on broker {id}. \
-                 Add a broker first."
+                "Too few brokers would remain: {name} has {replicas}, and no other broker can take the replica on \
+                 broker {id}. Add a broker first."
             )));
         }
     }
@@ -202,8 +203,8 @@ fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
     let target = planner::empty(layout, id).map_err(|name| {
         let bytes = size(layout.on(id).map(|partition| partition.bytes).sum());
         refusal(format!(
-            "Too little room would remain: broker {id} has {bytes}, and {name} fits on no other broker. \
-             Add a broker or a disk, or lower --keep-free."
+            "Too little disk space would remain: broker {id} has {bytes}, and {name} fits on no other broker. Add a \
+             broker or a disk, or lower --keep-free."
         ))
     })?;
     let mut plan = Plan::new(layout, &target);

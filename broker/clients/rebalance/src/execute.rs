@@ -112,7 +112,10 @@ pub async fn execute(
     throttle::remove(client, plan).await?;
     let mut outcome = Outcome { moved: plan.moves.len() - skipped.len(), notes: Vec::new() };
     if !skipped.is_empty() {
-        outcome.notes.push(format!("Not moved, because they have changed since the plan: {}.", some(&skipped)));
+        outcome.notes.push(format!(
+            "These partitions were not moved, because they changed after the plan was created: {}.",
+            some(&skipped)
+        ));
     }
     let unelected = elect(client, plan).await?;
     if !unelected.is_empty() {
@@ -158,7 +161,9 @@ async fn cancel(client: &mut Client, partitions: &[TopicPartition]) -> Result<()
             reassignments::alter(client, reassignments::changes(clean.into_iter().map(|it| (it, None)))).await?
         {
             if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) && !error.is(NO_REASSIGNMENT_IN_PROGRESS) {
-                return Err(refusal(format!("The controller refuses to cancel the move of {partition}: {error}")));
+                return Err(refusal(format!(
+                    "The controller rejected the cancellation of the move of {partition}: {error}"
+                )));
             }
         }
     }
@@ -240,7 +245,7 @@ async fn start<'a>(
         .with_allow_replication_factor_change(!client.operation("apiVersions", checks_factor).await?);
     for (partition, error) in reassignments::alter(client, request).await? {
         if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) && !error.is(INVALID_REPLICATION_FACTOR) {
-            return Err(refusal(format!("The controller refuses to move {partition}: {error}")));
+            return Err(refusal(format!("The controller rejected the move of {partition}: {error}")));
         }
         moves.retain(|it| it.partition != partition);
     }

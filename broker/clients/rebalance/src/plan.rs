@@ -101,7 +101,7 @@ impl Plan {
             }
         }
         if !narrowed.is_empty() {
-            plan.notes.push(format!("Fewer racks will hold {}.", some(&narrowed)));
+            plan.notes.push(format!("These partitions will span fewer racks: {}.", some(&narrowed)));
         }
 
         let before = loads(layout.partitions.iter().map(|partition| (&partition.replicas, partition.bytes)));
@@ -142,7 +142,7 @@ impl Plan {
             (self.copies(), "Move", "replica", format!(", with {}", size(self.bytes()))),
             (reordered + self.elections.len(), "Change the leader of", "partition", " without copying".to_owned()),
             (self.throttled_topics.len(), "Remove the throttles of", "topic", " at the end".to_owned()),
-            (self.throttled_brokers.len(), "Remove the unused rates of", "broker", String::new()),
+            (self.throttled_brokers.len(), "Remove the unused throttle rates of", "broker", String::new()),
         ];
 
         let steps = steps.into_iter().filter(|(count, ..)| *count > 0);
@@ -200,7 +200,7 @@ mod tests {
                 "Wait for 1 running reassignment.",
                 "Move 2 replicas, with 3.0 MB.",
                 "Change the leader of 2 partitions without copying.",
-                "Fewer racks will hold t-0."
+                "These partitions will span fewer racks: t-0."
             ]
         );
         let BrokerChange { before, after, .. } = plan.brokers[0];

@@ -18,7 +18,7 @@ pub async fn plan_rebalance(client: &mut Client, keep_free_percent: u8) -> Resul
     let mut plan = decide(&survey.layout)?;
     throttle::note(client, &mut plan).await?;
     if survey.has_hidden_topics {
-        plan.notes.push("The plan leaves out the topics that this user may not describe.".to_owned());
+        plan.notes.push("The plan excludes the topics that this user is not authorized to describe.".to_owned());
     }
     Ok(plan)
 }
@@ -35,7 +35,7 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
     for broker in &layout.brokers {
         let id = broker.id;
         match (broker.state, layout.on(id).count()) {
-            (State::Down, 0) => notes.push(format!("Broker {id} is down, and is left out.")),
+            (State::Down, 0) => notes.push(format!("Broker {id} is down, and is excluded from the plan.")),
             // A plan without this broker would have to be undone when it returns.
             (State::Down, count) => {
                 let replicas = counted(count, "replica");
@@ -44,10 +44,12 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
                 )));
             }
             (State::Cordoned, _) => {
-                notes.push(format!("Broker {id} is left out: its log dirs are offline or in cordoned.log.dirs."));
+                notes.push(format!(
+                    "Broker {id} is excluded from the plan: its log dirs are offline or in cordoned.log.dirs."
+                ));
             }
             (State::Open, _) if broker.room_bytes == 0 => {
-                notes.push(format!("Broker {id} has too little free disk for more replicas."));
+                notes.push(format!("Broker {id} has too little free disk space for more replicas."));
             }
             (State::Open, _) => {}
         }
@@ -55,14 +57,15 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
 
     let offline: Vec<_> = layout.partitions.iter().filter(|it| it.leader.is_none()).map(|it| &it.name).collect();
     if !offline.is_empty() {
-        notes.push(format!("Partitions without a leader are left out: {}.", some(&offline)));
+        notes.push(format!("Partitions without a leader are excluded from the plan: {}.", some(&offline)));
     }
 
     let mut plan = Plan::new(layout, &planner::rebalance(layout));
     plan.lacks_room = plan.copies() == 0 && would_copy_with_room(layout);
     if plan.lacks_room {
         notes.push(
-            "No replica can move, because the disks lack room. Free some space, or lower --keep-free.".to_owned(),
+            "No replica can move, because there is not enough disk space. Free some space, or lower --keep-free."
+                .to_owned(),
         );
     }
     plan.notes.extend(notes);
@@ -98,6 +101,9 @@ mod tests {
         layout.brokers[2].room_bytes = 50;
 
         let summary = decide(&layout).unwrap().summary();
-        assert!(summary[0].starts_with("Change the leader") && summary[1].contains("lack room"), "{summary:?}");
+        assert!(
+            summary[0].starts_with("Change the leader") && summary[1].contains("not enough disk space"),
+            "{summary:?}"
+        );
     }
 }

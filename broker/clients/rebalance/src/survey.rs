@@ -41,7 +41,8 @@ async fn attempt(
     let metadata = client.metadata(None).await?;
     if let Some(id) = brokers::without_listener(&metadata).first() {
         return Err(refusal(format!(
-            "Broker {id} runs, but lacks the listener of this address. Use one that all brokers have."
+            "Broker {id} is running, but does not have the listener of this address. Use a listener that all brokers \
+             have."
         )));
     }
     let mut layout = layout_of(&metadata);

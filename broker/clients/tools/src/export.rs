@@ -49,10 +49,10 @@ impl Export {
         let logs = self.logs()?;
         let has_two_topics = logs.windows(2).any(|pair| pair[0].partition.topic != pair[1].partition.topic);
         if has_two_topics && matches!(self.destination, Destination::Topic { .. }) {
-            return Err(End::failed("The entries are of several topics. Export one topic at a time."));
+            return Err(End::failed("The entries belong to several topics. Export one topic at a time."));
         }
         if self.from_offset.is_some() && logs.len() > 1 {
-            return Err(End::failed("--from-offset belongs to one partition. Export one at a time."));
+            return Err(End::failed("--from-offset applies to one partition. Export one partition at a time."));
         }
         let sieves = logs.iter().map(Log::sieve).collect::<Result<Vec<_>, _>>()?;
         let (mut sink, mut counts) = (Sink::open(&self.destination, shell).await?, Counts::default());
@@ -63,12 +63,12 @@ impl Export {
 
         shell.say(format_args!("Exported {} record(s).", counts.exported));
         if counts.aborted > 0 {
-            shell.say(format_args!("Left out {} record(s) of aborted transactions.", counts.aborted));
+            shell.say(format_args!("Skipped {} record(s) of aborted transactions.", counts.aborted));
         }
         if counts.open > 0 {
             shell.say(format_args!(
-                "Left out {} record(s) of transactions without a marker. Their producers may have committed them: \
-                 --open-transactions exports them too.",
+                "Skipped {} record(s) of transactions without a marker. Their producers may have committed them: add \
+                 --open-transactions to export them too.",
                 counts.open
             ));
         }
@@ -79,8 +79,9 @@ impl Export {
     fn logs(&self) -> Result<Vec<Log>, End> {
         let (mut dirs, mut files) = (Vec::<Log>::new(), Vec::<Log>::new());
         for Aside { path, segments, partition, own_from, .. } in &self.entries {
-            let partition =
-                partition.clone().ok_or_else(|| End::failed(format!("{} names no partition", path.display())))?;
+            let partition = partition
+                .clone()
+                .ok_or_else(|| End::failed(format!("Cannot determine the partition of {}", path.display())))?;
             let log = Log { partition, from: self.from_offset.or(*own_from).unwrap_or(0), segments: segments.clone() };
             if segments.first() != Some(path) {
                 if dirs.iter().any(|other| other.partition == log.partition) {
@@ -140,7 +141,7 @@ impl Log {
             let (mut segment, mut position) = (Segment::open(path)?, 0);
             let damaged = |position| {
                 End::failed(format!(
-                    "{} is damaged at position {position}. Nothing is exported; --print shows it.",
+                    "{} is corrupt at position {position}. Nothing was exported; use --print to view the records.",
                     path.display()
                 ))
             };

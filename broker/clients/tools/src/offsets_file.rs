@@ -37,11 +37,11 @@ pub(crate) fn export(plan: &Plan, is_of_one_group: bool) -> String {
 pub(crate) fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     plan.iter().filter(|(_, offsets)| !offsets.is_empty()).filter_map(|(group, _)| {
         let risk = if csv::is_formula(group) {
-            "a spreadsheet runs it as a formula"
+            "a spreadsheet would run the name as a formula"
         } else {
             group.contains('\n').then_some("Kafka's own tool cannot read a line break")?
         };
-        Some(format!("WARN The file has the group {group:?}: {risk}"))
+        Some(format!("WARN The file contains the group {group:?}: {risk}"))
     })
 }
 
@@ -94,8 +94,8 @@ mod tests {
         let several = Plan::from(["g", "g\nh", "=1+1"].map(|group| (group.to_owned(), offsets.clone())));
         assert_eq!(plan(&export(&several, false), &[]).as_ref(), Ok(&several));
         let expected = [
-            "WARN The file has the group \"=1+1\": a spreadsheet runs it as a formula",
-            "WARN The file has the group \"g\\nh\": Kafka's own tool cannot read a line break",
+            "WARN The file contains the group \"=1+1\": a spreadsheet would run the name as a formula",
+            "WARN The file contains the group \"g\\nh\": Kafka's own tool cannot read a line break",
         ];
         assert_eq!(warnings(&several).collect::<Vec<_>>(), expected);
     }

@@ -102,8 +102,8 @@ fn check(image: &MetadataImage) -> Findings {
     let metadata_version = image.features.metadata_version();
     if let Some(levels) = supported(METADATA_VERSION).filter(|levels| !levels.contains(&metadata_version)) {
         let (min, max) = levels.into_inner();
-        let reason = format!("{METADATA_VERSION} is {metadata_version}, and Milena supports {min} to {max}");
-        let raise = "Run Kafka 3.3 or newer, and raise it with \"kafka-features.sh upgrade --metadata 3.3\"";
+        let reason = format!("{METADATA_VERSION} is {metadata_version}, but Milena supports {min} to {max}");
+        let raise = "Run Kafka 3.3 or newer, and upgrade the version with \"kafka-features.sh upgrade --metadata 3.3\"";
         findings.refusals.push(Refusal::new(reason, if metadata_version < min { raise } else { "Try a newer Milena" }));
     }
 
@@ -111,8 +111,8 @@ fn check(image: &MetadataImage) -> Findings {
         image.features.iter().filter(|(name, level)| &***name != METADATA_VERSION && !is_supported(name, *level));
     unknown.map(|(name, level)| format!("{name}={level}")).collect::<Names>().refuse(
         &mut findings,
-        "Milena does not know these features",
-        "Lower them with kafka-features.sh, or try a newer Milena",
+        "Milena does not support these features",
+        "Downgrade them with kafka-features.sh, or try a newer Milena",
     );
 
     let is_tiered = |name: &str| {
@@ -122,16 +122,17 @@ fn check(image: &MetadataImage) -> Findings {
     image.topics.iter().map(|topic| &topic.name).filter(|name| is_tiered(name)).collect::<Names>().refuse(
         &mut findings,
         "Milena cannot read the remote segments of topics with tiered storage",
-        "Copy their records to other topics, and delete them",
+        "Copy their records to other topics, and delete the tiered topics",
     );
 
     // Kafka 4.0 had share groups without a feature, and with other records. No later Kafka reads them either.
     let is_before_share_version = metadata_version < KAFKA_4_1 && !image.features.share_groups_enabled();
     if is_before_share_version && image.topics.by_name(SHARE_GROUPS_TOPIC).is_some() {
         findings.refusals.push(Refusal::new(
-            "The cluster has used the early share groups of Kafka 4.0, whose records have another format",
+            "The cluster has used the early share groups of Kafka 4.0, whose records have a different format",
             format!(
-                "Delete them and the topic {SHARE_GROUPS_TOPIC}. If they are of a later Kafka, raise share.version to 1"
+                "Delete the share groups and the topic {SHARE_GROUPS_TOPIC}. If a later Kafka version created them, \
+                 upgrade share.version to 1"
             ),
         ));
     }
@@ -144,7 +145,7 @@ fn check(image: &MetadataImage) -> Findings {
     let plug_ins = of_brokers.flat_map(|(_, configs)| configs).filter(|(key, class)| is_plug_in(key, class.trim()));
     plug_ins.map(|(key, class)| format!("{key}={class}")).collect::<Names>().refuse(
         &mut findings,
-        "These dynamic broker configs name plug-ins in Java, which Milena cannot run",
+        "These dynamic broker configs refer to Java plug-ins, which Milena cannot run",
         "Delete them with kafka-configs.sh",
     );
     findings

@@ -70,7 +70,7 @@ impl ReadError {
     }
 
     fn damaged(path: &Path, reason: &str) -> Self {
-        Self::Damaged(format!("{} is damaged: {reason}", path.display()))
+        Self::Damaged(format!("{} is corrupt: {reason}", path.display()))
     }
 }
 
@@ -226,6 +226,6 @@ impl Walk {
         if offset == self.next_offset {
             return Ok(());
         }
-        Err(ReadError::Damaged(format!("it has offset {offset} where {} must follow", self.next_offset)))
+        Err(ReadError::Damaged(format!("it has offset {offset} where offset {} is expected", self.next_offset)))
     }
 }

@@ -73,8 +73,9 @@ pub fn check(image: &MetadataImage) -> Findings {
     }
     undecided.refuse(
         &mut findings,
-        "These partitions have no in-sync replica, and Kafka would not elect the best log",
-        "Start Milena until they have a leader. If a broker is gone, run an unclean election with kafka-leader-election.sh",
+        "These partitions have no in-sync replica, and Kafka would not elect the replica with the most recent log",
+        "Run Milena until they have a leader. If a broker is permanently lost, run an unclean election with \
+         kafka-leader-election.sh",
     );
 
     image.topics.iter().map(|topic| &topic.name).filter(|name| image.is_tiered(name)).collect::<Names>().refuse(
@@ -84,8 +85,9 @@ pub fn check(image: &MetadataImage) -> Findings {
     );
     if !image.tiers.is_empty() {
         findings.warnings.push(
-            "The remote store may still have objects of this cluster, and Kafka will not remove them. Remove the folder that has \
-             the cluster's id as its name after the release, or deleted records return when Milena tiers their topic again"
+            "Remote storage may still contain objects of this cluster, and Kafka will not remove them. After the \
+             release, remove the directory that is named after the cluster id. Otherwise deleted records reappear \
+             when Milena uses remote storage for their topic again"
                 .to_owned(),
         );
     }
@@ -96,7 +98,7 @@ pub fn check(image: &MetadataImage) -> Findings {
         .filter(|topic| image.mirrors.topic(topic.id).is_some_and(|mirrored| mirrored.state != MirrorState::Stopped));
     mirrored.map(|topic| &topic.name).collect::<Names>().refuse(
         &mut findings,
-        "These topics follow a mirror, and Kafka would let producers write to them",
+        "These topics are being mirrored, and Kafka would let producers write to them",
         "Start Milena, and run \"milena cluster-mirrors --stop\" for each mirror",
     );
 
@@ -118,9 +120,10 @@ pub fn check(image: &MetadataImage) -> Findings {
     newer.warn(&mut findings, &format!("Kafka {} ignores these configs", release_of(oldest)));
 
     let acls = image.acls.iter().filter(|acl| acl.operation == AclOperation::TwoPhaseCommit && oldest < KAFKA_4_1);
-    acls.map(|acl| format!("{} on {}", acl.principal, acl.resource_name))
-        .collect::<Names>()
-        .warn(&mut findings, "A Kafka before 4.1 cannot list any ACLs while these have the operation TwoPhaseCommit");
+    acls.map(|acl| format!("{} on {}", acl.principal, acl.resource_name)).collect::<Names>().warn(
+        &mut findings,
+        "Kafka before 4.1 cannot list any ACLs while these ACLs have the operation TwoPhaseCommit",
+    );
     networks::check(image, &mut findings);
     findings
 }

@@ -117,14 +117,14 @@ impl<'a> Survey<'a> {
         newer.refuse(
             findings,
             "The metadata is older than these logs, which have a higher leader epoch",
-            "Include the controller that stopped last, with its own metadata log. If the logs were copied from another cluster, \
-             start Kafka once and stop it cleanly",
+            "Include the controller that stopped last, with its own metadata log. If the logs were copied from \
+             another cluster, start Kafka once and shut it down cleanly",
         );
 
         self.duplicates.iter().map(|found| found.path.display()).collect::<Names>().refuse(
             findings,
             "These partitions are also in another log dir",
-            "Move the older directory of each out of the log dirs",
+            "Move the older directory of each partition out of the log dirs",
         );
         Ok(())
     }

@@ -39,7 +39,7 @@ pub fn image(
 ) -> Result<MetadataImage, Vec<Refusal>> {
     let Some(cluster_id) = znodes.cluster_id() else {
         return Err(vec![Refusal::new(
-            "ZooKeeper has no cluster id in /cluster/id, so it does not hold the metadata of this Kafka",
+            "ZooKeeper has no cluster id in /cluster/id, so it does not contain the metadata of this Kafka cluster",
             "Check zookeeper.connect with its chroot, and start ZooKeeper on the data that Kafka used",
         )]);
     };

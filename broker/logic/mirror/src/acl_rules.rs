@@ -51,7 +51,7 @@ impl Rule {
         let field = |index: usize| fields.get(index).copied().filter(|field| *field != WILDCARD);
         let (operations, permissions) = (&AclOperation::ALL[2..], &Permission::ALL[2..]);
         if field(4).is_some_and(|principal| !principal.contains(':')) {
-            return Err("a principal has the form User:name".to_owned());
+            return Err("a principal must have the form User:name".to_owned());
         }
         Ok(Self {
             resource_type: field(0).map(|text| one_of(text, &COPIED_TYPES, ResourceType::name)).transpose()?,
@@ -74,7 +74,7 @@ impl Rule {
 fn one_of<T: Copy>(text: &str, values: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
     values.iter().copied().find(|value| name(*value).eq_ignore_ascii_case(text)).ok_or_else(|| {
         let names: Vec<&str> = values.iter().copied().map(name).collect();
-        format!("'{text:.100}' is none of {}", names.join(", "))
+        format!("'{text:.100}' is not one of {}", names.join(", "))
     })
 }
 

@@ -98,7 +98,7 @@ impl Topic {
         match missing.iter().filter(|it| it.is_none()).count() {
             0 if sum == 0 => Equal,
             0 => Different(format!("the source has {sum} more")),
-            unknown => NotSeen(format!("the source's end is unknown in {}", partitions(unknown))),
+            unknown => NotSeen(format!("the source's end offset is unknown in {}", partitions(unknown))),
         }
     }
 
@@ -124,15 +124,16 @@ impl Group {
             }
             if self.partitions_ahead > 0 {
                 let count = partitions(self.partitions_ahead);
-                differences
-                    .push(format!("is ahead of the source in {count}: it has read here, or was reset at the source"));
+                differences.push(format!(
+                    "is ahead of the source in {count}: it has consumed on this cluster, or was reset at the source"
+                ));
             }
         }
         if self.partitions_not_copied > 0 {
             let (count, topics) = (partitions(self.partitions_not_copied), self.topics_not_copied.join(", "));
             let topics = if topics.is_empty() { topics } else { format!(" ({topics})") };
             let others =
-                if differences.is_empty() { format!("; its other offsets are those of {age}") } else { String::new() };
+                if differences.is_empty() { format!("; its other offsets were current {age}") } else { String::new() };
             differences.push(format!("gets no offset in {count} that the mirror does not copy{topics}{others}"));
         }
         if differences.is_empty() { Equal } else { Different(differences.join("; it ")) }

@@ -76,7 +76,7 @@ pub fn copied(
     for key in EFFECTIVE.into_iter().chain(IF_SET).filter(|key| !settings.properties_exclude.excludes(key)) {
         let Some(config) = in_force(source, key) else {
             if REQUIRED.contains(&key) {
-                return Err(format!("the source does not name the topic's {key}; {CURE}"));
+                return Err(format!("the source does not report the topic's {key}; {CURE}"));
             }
             continue;
         };

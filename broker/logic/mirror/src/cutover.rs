@@ -61,7 +61,11 @@ impl CutOver {
         // Brokers need a moment to learn of the stop.
         let is_late = now_ms - stopped_at_ms >= QUIET_MS;
         if let Some(topic) = open.iter().find(|topic| is_late && topic.state != State::Stopping) {
-            return Step::GiveUp(format!("Another command has made the topic {} {}", topic.name, topic.state.name()));
+            return Step::GiveUp(format!(
+                "Another command has changed the topic {} to {}",
+                topic.name,
+                topic.state.name()
+            ));
         }
 
         let mut obstacles = Obstacles::default();
@@ -108,8 +112,8 @@ pub fn ending(topics: &[Topic]) -> Step {
     for topic in topics.iter().filter(|topic| topic.state != State::Stopped) {
         for partition in topic.partitions.iter().filter(|partition| partition.stop_offset.is_none()) {
             let detail = match &partition.progress {
-                Some(progress) => progress.trouble.as_deref().unwrap_or("its leader commits the last records"),
-                None => "no leader reports on it",
+                Some(progress) => progress.trouble.as_deref().unwrap_or("its leader is committing the last records"),
+                None => "no leader reports its state",
             };
             obstacles.add("the stop offset", topic, partition, detail);
         }
@@ -131,14 +135,14 @@ fn quiet_since_stop(progress: &Progress, early_quiet_ms: &mut Option<i64>) -> Op
 /// What a partition lacks before `Change::End`, and a detail.
 fn obstacle(partition: &Partition, quiet_ms: Option<i64>) -> Option<(&'static str, String)> {
     let Some(progress) = &partition.progress else {
-        return Some(("a leader here", "no leader reports on it".to_owned()));
+        return Some(("a leader here", "no leader reports its state".to_owned()));
     };
     let trouble = progress.trouble.as_ref().map(|trouble| format!("; {trouble}")).unwrap_or_default();
     match (progress.lag_records, progress.open_transactions.first()) {
-        (None, _) => Some(("an answer of the source", format!("the lag is unknown{trouble}"))),
+        (None, _) => Some(("a response from the source", format!("the lag is unknown{trouble}"))),
         (Some(0), None) if quiet_ms.is_some_and(|quiet_ms| quiet_ms >= QUIET_MS) => None,
         (Some(0), None) => {
-            Some(("10 s without a write at the source", format!("it ends at {}{trouble}", progress.end)))
+            Some(("10 s without a write at the source", format!("the end offset is {}{trouble}", progress.end)))
         }
         (Some(0), Some(open)) => {
             let detail = format!("producer {} began it at offset {}", open.producer_id, open.first_offset);

@@ -50,7 +50,7 @@ pub(crate) fn compile(text: &str) -> Result<Pattern, String> {
     if text.is_empty() || text.len() > PATTERN_BYTES_MAX {
         return Err(format!("a pattern must have 1 to {PATTERN_BYTES_MAX} bytes"));
     }
-    Pattern::within(text, LIMITS).map_err(|error| format!("'{text:.100}' is no regular expression: {error}"))
+    Pattern::within(text, LIMITS).map_err(|error| format!("'{text:.100}' is not a valid regular expression: {error}"))
 }
 
 #[cfg(test)]

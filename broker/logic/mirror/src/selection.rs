@@ -9,8 +9,9 @@ use crate::patterns::{Patterns, check_count, compile};
 use crate::settings::Settings;
 
 /// Why a paused topic cannot begin its cut-over.
-pub const PAUSED: &str = "is PAUSED, and a cut-over would delete the records that the source has deleted since. To keep the copy as \
-    it is, check its retention.ms and run --stop --force. To follow the source's log start and configs again, run --resume";
+pub const PAUSED: &str = "is PAUSED, and a cutover would delete the records that the source has deleted since the \
+    pause. To keep the copy as it is, check its retention.ms and run --stop --force. To follow the source's log start \
+    offset and configs again, run --resume";
 
 /// Selects topics that are not mirrored yet. A mirrored topic stays so whatever its name.
 #[derive(Debug)]
@@ -45,7 +46,7 @@ impl Selection {
 /// The rules of StartMirrorTopics.
 pub fn start_rules(include: &[String], exclude: &[String]) -> Result<Vec<Rule>, String> {
     if include.is_empty() {
-        return Err("there is no pattern of topics".to_owned());
+        return Err("no topic pattern is specified".to_owned());
     }
     Patterns::new(include)?;
     Patterns::new(exclude)?;
@@ -70,14 +71,15 @@ pub struct Mirrored<'a> {
 /// The topics that match one of the patterns. Each pattern must match a topic.
 pub fn matching<'a>(patterns: &[String], topics: &[Mirrored<'a>]) -> Result<Vec<Mirrored<'a>>, String> {
     if patterns.is_empty() {
-        return Err("there is no pattern of topics".to_owned());
+        return Err("no topic pattern is specified".to_owned());
     }
     check_count(patterns.len())?;
     let mut is_matched = vec![false; topics.len()];
     for text in patterns {
         let (pattern, mut is_used) = (compile(text)?, false);
         for (topic, is_matched) in topics.iter().zip(&mut is_matched) {
-            let matches = pattern.matches(topic.name).map_err(|error| format!("'{text:.100}' fails: {error}"))?;
+            let matches =
+                pattern.matches(topic.name).map_err(|error| format!("'{text:.100}' cannot be evaluated: {error}"))?;
             *is_matched |= matches;
             is_used |= matches;
         }
@@ -143,7 +145,7 @@ fn step(change: Change, state: MirrorState) -> Step {
         (Change::Stop, Paused) => Step::Refuse(PAUSED),
         (Change::Pause, Stopping) => Step::Refuse("is STOPPING; resume it first"),
         (Change::Pause | Change::Resume, Ending | Forced) => {
-            Step::Refuse("is at the end of its cut-over, which cannot be undone")
+            Step::Refuse("is at the end of its cutover, which cannot be undone")
         }
         (Change::Stop | Change::End, Failed) => Step::Refuse("has FAILED; resume or recover it, or stop it by force"),
         (Change::End, Mirroring | Paused) => Step::Refuse("is not STOPPING; stop it first"),

@@ -70,7 +70,7 @@ impl Settings {
                 const NO_LIMIT: u64 = i64::MAX as u64;
                 self.throttled_rate = Some(number(value, 1..=NO_LIMIT)?).filter(|rate| *rate < NO_LIMIT);
             }
-            _ => return Err("a mirror has no such key".to_owned()),
+            _ => return Err("unknown mirror config".to_owned()),
         }
         Ok(())
     }

@@ -64,25 +64,25 @@ impl Bounds {
 
         let end = stop.map_or(copy.end, Stop::copied_end);
         if source.end < end {
-            let text = format!("the source lacks the offsets {} to {}", source.end, end - 1);
+            let text = format!("the source does not have the offsets {} to {}", source.end, end - 1);
             findings.push(if stop.is_some_and(|stop| !stop.has_own_records) {
                 Finding::Note(format!(
-                    "{text}, but this cluster has no record there: a forced cut-over may have put markers there"
+                    "{text}, but this cluster has no record there: a forced cutover may have written transaction \
+                     markers there"
                 ))
             } else {
                 Finding::Different(text)
             });
         } else if source.end > end {
             let text = match stop {
-                Some(_) => format!("the source has the offsets {end} to {} from after the cut-over", source.end - 1),
-                None => format!("the copy lacks the offsets {end} to {}, and does not advance", source.end - 1),
+                Some(_) => format!("the source has the offsets {end} to {} from after the cutover", source.end - 1),
+                None => format!("the copy is missing the offsets {end} to {}, and does not advance", source.end - 1),
             };
             findings.push(Finding::Different(text));
         }
 
         for Marker { offset, producer_id, .. } in stop.into_iter().flat_map(Stop::forced) {
-            let text =
-                format!("the forced cut-over aborted a transaction of producer {producer_id} at offset {offset}");
+            let text = format!("the forced cutover aborted a transaction of producer {producer_id} at offset {offset}");
             findings.push(Finding::Note(text));
         }
         let end = stop.and_then(|stop| stop.markers.first()).map_or(end, |marker| marker.offset);

@@ -10,8 +10,8 @@ use uuid::Uuid;
 use crate::api::{Mirror, Partition, State, Topic};
 
 /// Why a topic without a stopped copy at the source is not mirrored.
-pub const COLLISION: &str = "a topic with this name exists here, and the source's topic is no stopped copy of it; exclude it, or \
-    move its records and clients to another name";
+pub const COLLISION: &str = "a topic with this name exists here, and the source's topic is not a stopped copy of it; \
+    exclude the topic, or move its records and clients to a topic with another name";
 
 /// What the ends of a topic's partitions allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,13 +45,12 @@ pub fn follows_back(copy: &Topic, index: i32, stop_offset: i64, stopped_at_ms: O
 pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Result<Way, String> {
     let (mut shared_ends, mut own_from, mut own, mut unclear) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (index, (end, stored)) in (0..).zip(ours) {
-        let end = end.ok_or_else(|| format!("the end of partition {index} is unknown; its leader does not answer"))?;
+        let end =
+            end.ok_or_else(|| format!("the end offset of partition {index} is unknown; its leader does not respond"))?;
         let (stop, parting) = partition(copy, index).map_or((None, None), |it| (it.stop_offset, it.parting));
         if stop.is_some() && stop < stored.stop_offset {
-            return Err(
-                "the source's copy is older than this topic's own cut-over; let the source follow this cluster"
-                    .to_owned(),
-            );
+            return Err("the source's copy is older than this topic's own cutover; mirror this cluster to the source"
+                .to_owned());
         }
 
         let (shared_end, copied_end) = match parting {
@@ -71,7 +70,7 @@ pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Resul
         own_from.push(copied_end);
     }
 
-    let parts = [("only this cluster has", own), ("the source may lack", unclear)];
+    let parts = [("only this cluster has", own), ("the source may be missing", unclear)];
     let parts = parts.iter().filter(|(_, all)| !all.is_empty()).map(|(verb, all)| format!("{verb} {}", all.join(", ")));
     let reason = parts.collect::<Vec<_>>().join("; ");
     let stopped_at_ms = copy.partitions.iter().filter(|it| it.stop_offset.is_some());

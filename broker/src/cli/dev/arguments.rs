@@ -32,19 +32,19 @@ pub(in crate::cli) struct Arguments {
     /// Create this topic first; may be repeated
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS[:REPLICAS[:POLICY]]]")]
     pub(super) topics: Vec<String>,
-    /// How many nodes; three survive the loss of one
+    /// The number of nodes; a cluster of three survives the loss of one node
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// The port of the first node; the others get the next ones. Without it they get free ones
+    /// The port of the first node; the others use the next ports. By default, nodes get free ports
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// Keep the data and the logs in this directory, instead of a temporary one
     #[arg(long)]
     pub(super) dir: Option<PathBuf>,
-    /// Set a key of every node; may be repeated
+    /// Set a config on every node; may be repeated
     #[arg(long = "override", value_name = "property=value", value_parser = property)]
     overrides: Vec<(String, String)>,
-    /// Print one line of JSON when the cluster is ready, and stop when standard input ends
+    /// Print one line of JSON when the cluster is ready, and stop when standard input is closed
     #[arg(long, conflicts_with = "command")]
     pub(super) json: bool,
     /// Run this command with KAFKA_BOOTSTRAP_SERVERS and SCHEMA_REGISTRY_URL, and exit with its code
@@ -59,7 +59,7 @@ impl Arguments {
         for entry in &self.topics {
             let name = self.check_topic(entry).map_err(|reason| format!("--topic {entry}: {reason}"))?;
             if !names.insert(name) {
-                return Err(format!("--topic {entry}: that topic is named twice"));
+                return Err(format!("--topic {entry}: the topic is specified twice"));
             }
         }
         for (key, value) in &self.overrides {
@@ -85,7 +85,7 @@ impl Arguments {
         let topic = provision::topic(entry).ok_or("expected NAME[:PARTITIONS[:REPLICAS[:POLICY]]]")?;
         validate_topic_name(&topic.name).map_err(|error| error.to_string())?;
         if i32::from(topic.replication_factor) > i32::from(self.nodes) {
-            return Err(format!("that needs --nodes {}", topic.replication_factor));
+            return Err(format!("the replication factor needs --nodes {}", topic.replication_factor));
         }
         Ok(topic.name.to_string())
     }
@@ -100,5 +100,5 @@ fn check_key(key: &str, value: &str) -> Result<(), String> {
         return Ok(());
     }
     let suggestion = of_option(key).map(|meant| format!("; did you mean {meant}?"));
-    Err(format!("a broker has no such key{}", suggestion.unwrap_or_default()))
+    Err(format!("unknown broker config{}", suggestion.unwrap_or_default()))
 }

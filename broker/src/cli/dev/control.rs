@@ -82,7 +82,7 @@ pub(super) async fn serve(
     };
     tokio::select! {
         served = run => served,
-        () = is_abandoned => Err(io::Error::other("its standard input has ended")),
+        () = is_abandoned => Err(io::Error::other("standard input was closed")),
     }
 }
 

@@ -110,10 +110,10 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
     let has_jaas_file = choose_jaas_file(setup)?;
     if setup.file_of_bitnami().is_some() {
         if setup.variable(CLIENTS.0).or(setup.variable(CLIENTS.1)).is_some() {
-            setup
-                .extras
-                .warnings
-                .push(format!("{} has no effect beside a server.properties, as in bitnami's image", CLIENTS.0));
+            setup.extras.warnings.push(format!(
+                "{} has no effect when a server.properties file is used, as in bitnami's image",
+                CLIENTS.0
+            ));
         }
         return Ok(());
     }
@@ -205,10 +205,10 @@ fn choose_jaas_file(setup: &mut Setup) -> Result<bool, String> {
     match named {
         // That image writes the text of each listener, so Kafka never opens the file. A forgotten mount gives no default password.
         Some(file) if setup.variable(CLIENTS.1).is_some() && setup.find(&file)?.is_none() => {
-            setup
-                .extras
-                .warnings
-                .push(format!("KAFKA_OPTS names {file}, which does not exist. The users are {}", CLIENTS.0));
+            setup.extras.warnings.push(format!(
+                "KAFKA_OPTS refers to {file}, which does not exist. The users in {} are used instead",
+                CLIENTS.0
+            ));
             name_jaas_file(setup, None);
             Ok(false)
         }
@@ -238,7 +238,8 @@ fn accounts(setup: &mut Setup, account: Account) -> Result<Vec<User>, String> {
     if names.len() != passwords.len() {
         return Err(format!("{of_passwords} must have one password for each of {of_names}"));
     }
-    let warning = format!("{of_passwords} is not set: everybody knows the default password of bitnami's image");
+    let warning =
+        format!("{of_passwords} is not set, so the publicly known default password of bitnami's image is used");
     if setup.variable(of_passwords).is_none() && !setup.extras.warnings.contains(&warning) {
         setup.extras.warnings.push(warning);
     }

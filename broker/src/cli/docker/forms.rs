@@ -65,7 +65,7 @@ fn check_leaves_no_data(setup: &Setup, name: &str, dirs: &str) -> Result<(), Str
     let earlier = log_dirs::places().into_iter().chain(setup.list("log.dirs"));
     for place in earlier.filter(|place| !dirs.split(',').any(|dir| dir.trim() == *place)) {
         if setup.find(&format!("{place}/{METADATA_DIRECTORY}"))?.is_some() {
-            return Err(format!("{place} has this node's data, and {name} names {dirs}. {}", log_dirs::REMEDY));
+            return Err(format!("{place} contains this node's data, but {name} is {dirs}. {}", log_dirs::REMEDY));
         }
     }
     Ok(())
@@ -83,7 +83,8 @@ pub(super) fn unescape(setup: &mut Setup) -> Result<(), String> {
         let line = |line: &str| format!("{line}{}", if is_continued(line) { "\n" } else { "\\n" });
         let text = format!("key={}", value.lines().map(line).collect::<String>());
         let entries = properties::entries(&text.encode_utf16().collect::<Vec<_>>());
-        let entry = entries.map_err(|_| format!("{name} has a malformed \\u. Write \\\\ for a backslash"))?.pop();
+        let entry =
+            entries.map_err(|_| format!("{name} has a malformed \\u escape. Write \\\\ for a backslash"))?.pop();
         entry.map_or(String::new(), |entry| entry.value).trim_end_matches('\n').clone_into(value);
     }
     Ok(())
@@ -112,7 +113,8 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
             }
             let (name, key) = (with(name, value), with(key, of_file));
             return Err(format!(
-                "{name} differs from {key} in {}. bitnami's image follows only that file. Remove the variable, or change the file",
+                "{name} differs from {key} in {}. bitnami's image uses only that file. Remove the variable, or change \
+                 the file",
                 file.display()
             ));
         }
@@ -123,7 +125,8 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
             }
             let (name, other) = (with(name, value), with(other, others));
             return Err(format!(
-                "{name} and {other} give {key} different values, and the images follow different ones. Remove one"
+                "{name} and {other} set {key} to different values, and Kafka images differ in which one they use. \
+                 Remove one of the variables"
             ));
         }
 

@@ -23,8 +23,9 @@ pub(super) fn complete(setup: &mut Setup) {
             if setup.key("zookeeper.connect").is_none() && !setup.is_for_bitnami() {
                 setup.set("advertised.listeners", "PLAINTEXT://localhost:9092");
                 setup.extras.notes.push(
-                    "Clients are told to connect to localhost:9092. If the port is published as another one, add \
-                     -e KAFKA_LISTENERS=PLAINTEXT://:9092 -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:<published port>"
+                    "The broker advertises localhost:9092 to clients. If you publish a different port, add -e \
+                     KAFKA_LISTENERS=PLAINTEXT://:9092 -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:<published \
+                     port>"
                         .to_owned(),
                 );
             }

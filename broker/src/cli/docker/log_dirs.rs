@@ -23,7 +23,7 @@ const VOLUMES: [(&str, &str); 5] = [
     ("/tmp/kafka-logs", "/tmp/kafka-logs"),
 ];
 
-pub(super) const REMEDY: &str = "Set KAFKA_LOG_DIRS to the directory of this node";
+pub(super) const REMEDY: &str = "Set KAFKA_LOG_DIRS to the data directory of this node";
 
 /// The cluster id that Apache's image falls back to.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
@@ -39,7 +39,10 @@ pub(super) fn choose(setup: &mut Setup) -> Result<(), String> {
     let found = if usual.as_ref().is_some_and(is_ours) { None } else { search(setup, usual.is_none())? };
     if let Some(dir) = found.or(usual) {
         if let Some(named) = setup.key_of_variables("log.dirs").filter(|named| *named != dir) {
-            setup.extras.warnings.push(format!("The log dir is {dir}, which has this node's data, and not {named}"));
+            setup
+                .extras
+                .warnings
+                .push(format!("Using the log dir {dir} instead of {named}, because it contains this node's data"));
         }
         setup.set("log.dirs", &dir);
     }
@@ -144,10 +147,12 @@ fn search(setup: &Setup, is_configured: bool) -> Result<Option<String>, String> 
     match &*found {
         [] => Ok(None),
         [only] if !is_configured => Ok(Some(only.dir.clone())),
-        [only] => {
-            Err(format!("{} has data, and the configured {} has none. {REMEDY}", only.dir, configured(setup).join(",")))
-        }
-        _ => Err(format!("Several directories have data: {}. {REMEDY}", listed(&found))),
+        [only] => Err(format!(
+            "{} contains data, but the configured log dir {} does not. {REMEDY}",
+            only.dir,
+            configured(setup).join(",")
+        )),
+        _ => Err(format!("Several directories contain data: {}. {REMEDY}", listed(&found))),
     }
 }
 
@@ -176,7 +181,7 @@ fn of_wurstmeister(setup: &Setup) -> Result<Vec<Formatted>, String> {
         found.into_iter().partition(|found| found.node_id.as_ref().is_none_or(|found| found == id));
     if own.is_empty() && others.iter().any(|found| found.kind == Kind::OfKafka) {
         return Err(format!(
-            "Apache Kafka left data, but none of node {id}: {}. Check KAFKA_BROKER_ID. {REMEDY}",
+            "Found data of Apache Kafka, but not for node {id}: {}. Check KAFKA_BROKER_ID. {REMEDY}",
             listed(&others)
         ));
     }

@@ -24,7 +24,8 @@ pub(super) fn stores(setup: &mut Setup) -> Result<(), String> {
     for (name, key) in PASSWORDS {
         if let Some(file) = take(setup, name, key) {
             // The name is left out: people write the password itself there.
-            let password = setup.read(&file).map_err(|_| format!("{name} names no readable file in {SECRETS}"))?;
+            let password =
+                setup.read(&file).map_err(|_| format!("{name} must be the name of a readable file in {SECRETS}"))?;
             setup.set(key, &password);
         }
     }

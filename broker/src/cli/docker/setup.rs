@@ -65,7 +65,7 @@ impl Setup {
         let refusal = |place: &str, instead: &str| Err(format!("Milena does not read {place}. Mount it as {instead}"));
         let usual = "/bitnami/kafka/config";
         if let Some(dir) = self.variable("KAFKA_MOUNTED_CONF_DIR").filter(|dir| Path::new(dir) != Path::new(usual)) {
-            return refusal(&format!("the folder {dir} of KAFKA_MOUNTED_CONF_DIR"), usual);
+            return refusal(&format!("the directory {dir} of KAFKA_MOUNTED_CONF_DIR"), usual);
         }
         if self.find("/opt/bitnami/kafka/conf")?.is_some() {
             return refusal("/opt/bitnami/kafka/conf", usual);
@@ -151,9 +151,10 @@ impl Setup {
         match fs::metadata(self.path(file)) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(format!(
-                "Cannot look for {file}: {error}. Run the container as the owner of that folder, with user: in a compose file"
+                "Cannot access {file}: {error}. Run the container as the owner of that directory (set user: in a \
+                 compose file)"
             )),
-            found => found.map(Some).map_err(|error| format!("Cannot look for {file}: {error}")),
+            found => found.map(Some).map_err(|error| format!("Cannot access {file}: {error}")),
         }
     }
 

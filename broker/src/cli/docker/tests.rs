@@ -112,7 +112,7 @@ fn the_data_of_each_image_is_found_and_keeps_its_cluster_id() {
 fn a_doubt_about_the_data_is_refused() {
     let (confluent, bitnami) = ((FORMATTED.0, OF_ZOOKEEPER), ("bitnami/kafka/data/meta.properties", OF_ZOOKEEPER));
     check_refused("", &[confluent, bitnami], "/bitnami/kafka/data (node 1001), /var/lib/kafka/data (node 1001)");
-    check_refused("KAFKA_CFG_LOG_DIRS=/new", &[bitnami], "the configured /new has none");
+    check_refused("KAFKA_CFG_LOG_DIRS=/new", &[bitnami], "the configured log dir /new does not");
     check("KAFKA_LOG_DIRS=/new", &[confluent, bitnami], &["log.dirs=/new"]);
 }
 
@@ -142,7 +142,7 @@ fn the_host_or_the_id_chooses_among_the_directories_of_wurstmeister() {
         "logs-a (node 1001), /kafka/kafka-logs-b (node 1001).",
     );
     check_refused("HOSTNAME=new & KAFKA_BROKER_ID=-1", &files, "Several directories");
-    check_refused("HOSTNAME=new & KAFKA_BROKER_ID=3", &files, "none of node 3");
+    check_refused("HOSTNAME=new & KAFKA_BROKER_ID=3", &files, "not for node 3");
 
     // A new node joins an adopted cluster.
     check(
@@ -290,7 +290,7 @@ fn a_folder_that_cannot_be_entered_is_not_empty() {
         std::os::unix::fs::symlink(&link, &link).unwrap();
         let variables = property("KAFKA_CFG_LISTENERS=SASL_SSL://:1").into_iter();
         let refusal = translate(variables, root.path()).err().expect(folder);
-        assert!(refusal.contains("Cannot look for") && refusal.contains(folder), "{refusal}");
+        assert!(refusal.contains("Cannot access") && refusal.contains(folder), "{refusal}");
     }
 }
 
@@ -312,7 +312,7 @@ fn bitnamis_older_name_moves_no_node_that_has_run() {
     let (variables, of_kafka) = ("KAFKA_CFG_NODE_ID=1 & KAFKA_LOGS_DIRS=/data", ("data/meta.properties", OF_ZOOKEEPER));
     check(variables, &[of_kafka], &["log.dirs=/data"]);
     let metadata = ("var/lib/kafka/data/milena-metadata/starts", "");
-    check_refused(variables, &[of_kafka, FORMATTED, metadata], "/var/lib/kafka/data has this node's data");
+    check_refused(variables, &[of_kafka, FORMATTED, metadata], "/var/lib/kafka/data contains this node's data");
 }
 
 #[test]

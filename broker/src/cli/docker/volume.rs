@@ -86,18 +86,20 @@ impl User {
         if let Some(path) = self.first_denied(dir, depth) {
             let path = path.display();
             return Err(if owner == id {
-                format!("{shown} has data of Apache Kafka, and user {id} may not write {path}. Run chown {id} on it")
+                format!(
+                    "{shown} contains data of Apache Kafka, and user {id} cannot write to {path}. Run chown {id} on it"
+                )
             } else {
                 format!(
-                    "{shown} belongs to user {owner}, and user {id} may not write {path}. Run the container as that \
+                    "{shown} belongs to user {owner}, and user {id} cannot write to {path}. Run the container as that \
                      user: {remedy}"
                 )
             });
         }
         Ok((owner != id && owner != 0).then(|| {
             format!(
-                "{shown} has data of user {owner}, and new files will belong to user {id}. For Kafka to write them after a \
-                 release, set {remedy}"
+                "{shown} contains data of user {owner}, and new files will belong to user {id}. To let Kafka write to \
+                 them after milena storage release, set {remedy}"
             )
         }))
     }

@@ -36,7 +36,7 @@ pub(super) fn run_commands(setup: &mut Setup) -> Result<(), String> {
         let printed = String::from_utf8_lossy(&output.stdout);
         let printed = printed.trim();
         if !output.status.success() || printed.is_empty() {
-            return Err(format!("{name} gave no value ({})", output.status));
+            return Err(format!("{name} failed or printed no value ({})", output.status));
         }
         for value in setup.variables.values_mut() {
             *value = value.replace(&format!("_{{{name}}}"), printed);
@@ -79,8 +79,9 @@ fn published_port(setup: &mut Setup, port: &str) -> Option<String> {
         }
         Err(error) => {
             setup.extras.warnings.push(format!(
-                "cannot read the published port from {DOCKER_SOCKET}: {error}. Clients are told port {port}. If another \
-                 one is published, set KAFKA_ADVERTISED_PORT, or mount the socket and give the container its group"
+                "cannot read the published port from {DOCKER_SOCKET}: {error}. The broker advertises port {port}. If \
+                 you publish a different port, set KAFKA_ADVERTISED_PORT, or mount the socket and add the container \
+                 to the socket's group"
             ));
             None
         }
@@ -102,6 +103,6 @@ fn inspect(setup: &Setup) -> io::Result<serde_json::Value> {
     docker.take(DOCKER_ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
     match answer.split_once("\r\n\r\n") {
         Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(serde_json::from_str(body)?),
-        _ => Err(io::Error::other(format!("Docker answers {}", answer.lines().next().unwrap_or("nothing")))),
+        _ => Err(io::Error::other(format!("Docker returned {}", answer.lines().next().unwrap_or("nothing")))),
     }
 }

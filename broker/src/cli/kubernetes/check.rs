@@ -34,7 +34,7 @@ pub(in crate::cli) struct Arguments {
     /// The new brokers.replicas
     #[arg(long, value_name = "count")]
     brokers: u16,
-    /// The address to name in the command that removes a broker
+    /// The address to show in the command that removes a broker
     #[arg(long, value_name = "host:port")]
     bootstrap_server: String,
     /// The new value of a setting that cannot change
@@ -63,7 +63,7 @@ pub(super) fn run(arguments: &Arguments, helm_release: Option<&str>) -> Result<(
         })?;
         are_unused(arguments, &leaving, &clusters)?;
     }
-    say("The cluster can take this change.");
+    say("This change is safe for the cluster.");
     Ok(())
 }
 
@@ -122,7 +122,8 @@ fn are_unused(arguments: &Arguments, leaving: &[i32], clusters: &[Cluster]) -> R
         return Ok(());
     }
     Err(format!(
-        "Cannot lower brokers.replicas while a leaving broker is registered or has replicas. Nothing was changed. First run: {}",
+        "Cannot lower brokers.replicas while a broker to be removed is still registered or has replicas. Nothing was \
+         changed. First run: {}",
         commands.join("; ")
     ))
 }

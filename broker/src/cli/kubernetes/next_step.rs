@@ -53,8 +53,8 @@ fn trouble(pod: &Pod) -> Option<String> {
     let trouble = match &pod.state {
         State::Missing => "does not exist".to_owned(),
         State::Leaving => "is terminating".to_owned(),
-        State::Down(reason) => format!("does not run: {reason}"),
-        State::Silent(reason) => format!("does not answer: {reason}"),
+        State::Down(reason) => format!("is not running: {reason}"),
+        State::Silent(reason) => format!("does not respond: {reason}"),
         State::Starting => "is starting".to_owned(),
         State::Troubled(reason) => format!("is not ready: {reason}"),
         State::Serving if pod.is_ready => return None,
@@ -149,7 +149,7 @@ mod tests {
             ("ok +unready ok", "wait: k-1 is not ready yet"),
             ("ok +ok ok", "replace 0"),
             ("+ok +ok ok", "replace 2"),
-            ("+ok +ok +down", "wait: k-2 does not run"),
+            ("+ok +ok +down", "wait: k-2 is not running"),
             ("+ok +ok +ok leaving", "wait: k-3 is terminating"),
             ("+ok +ok +ok", "done"),
         ] {
@@ -176,7 +176,7 @@ mod tests {
             }
             check(&format!("+ok {bad} +ok"), &quorum(&[0, 2], &[0, 2]), "replace 1");
         }
-        check("down +down slow", &[], "wait: k-1 does not run");
+        check("down +down slow", &[], "wait: k-1 is not running");
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub(in crate::cli) struct Arguments {
     /// The name of the Helm release
     #[arg(long, value_name = "name")]
     release: String,
-    /// Fail if no pod could be replaced for this time
+    /// Fail if no pod can be replaced within this time
     #[arg(long, value_name = "seconds", default_value_t = 600)]
     timeout: u32,
 }
@@ -43,7 +43,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), String> {
             Ok(Progress::Replaced) => since = Instant::now(),
             Err(reason) if since.elapsed() >= Duration::from_secs(u64::from(arguments.timeout)) => {
                 return Err(format!(
-                    "The restart stops after {} seconds without progress: {reason}",
+                    "The rolling restart stopped after {} seconds without progress: {reason}",
                     arguments.timeout
                 ));
             }

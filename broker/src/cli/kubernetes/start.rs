@@ -45,7 +45,7 @@ pub(in crate::cli) struct Arguments {
     /// The node port of node 0; each node adds its id
     #[arg(long, value_name = "port", default_value_t = 0)]
     first_node_port: u16,
-    /// Take broker.rack from this label of the machine
+    /// Take broker.rack from this label of the Kubernetes node
     #[arg(long, value_name = "label")]
     rack_label: Option<String>,
     /// A mounted Secret with tls.key, tls.crt and ca.crt
@@ -127,9 +127,9 @@ fn rack(label: &str, machine: &str, file: &Path) -> Result<String, String> {
         return Ok(rack);
     }
     let node = Api::in_pod()?.get(&format!("/api/v1/nodes/{}", percent::encode(machine)));
-    let node = node.map_err(|error| format!("cannot read the labels of the machine {machine}: {error}"))?;
+    let node = node.map_err(|error| format!("cannot read the labels of the Kubernetes node {machine}: {error}"))?;
     let rack = node["metadata"]["labels"][label].as_str().filter(|rack| !rack.is_empty());
-    let rack = rack.ok_or_else(|| format!("the machine {machine} has no label {label}"))?;
+    let rack = rack.ok_or_else(|| format!("the Kubernetes node {machine} has no label {label}"))?;
     write(file, rack).map(|()| rack.to_owned())
 }
 
@@ -149,7 +149,10 @@ fn keep_renewing(secret: PathBuf, keystore: PathBuf) {
             thread::sleep(RENEW_EVERY);
             let failure = join_keystore(&secret, &keystore).err();
             if let Some(reason) = failure.as_ref().filter(|_| !had_failed) {
-                tracing::warn!(target: "milena", "the node keeps its certificate: {reason}");
+                tracing::warn!(
+                    target: "milena",
+                    "cannot renew the TLS certificate, so the node keeps the current one and retries: {reason}"
+                );
             }
             had_failed = failure.is_some();
         }
@@ -159,7 +162,7 @@ fn keep_renewing(secret: PathBuf, keystore: PathBuf) {
 fn password(file: &Path) -> Result<String, String> {
     let password = read(file)?;
     if password.is_empty() || password.contains(char::is_control) {
-        return Err(format!("{} is empty, or has a line end or another control character", file.display()));
+        return Err(format!("{} is empty, or contains a line break or another control character", file.display()));
     }
     Ok(password)
 }
@@ -198,7 +201,7 @@ fn set(keys: &mut Keys, key: &str, value: &str) {
 
 fn variable<'a>(variables: &'a [(String, String)], name: &str) -> Result<&'a str, String> {
     environment::value(variables, name)
-        .ok_or_else(|| format!("{name} is not set: this command runs in a pod of the chart"))
+        .ok_or_else(|| format!("{name} is not set: this command must run in a pod of the Helm chart"))
 }
 
 fn read(file: &Path) -> Result<String, String> {

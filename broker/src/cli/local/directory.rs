@@ -32,8 +32,8 @@ impl Directory {
         };
         let lock = open().map_err(|error| unusable(path, &error))?;
         if lock.try_lock().is_err() {
-            let advice = "--dir names another directory for a second one";
-            let message = format!("a cluster runs in {} already; {advice}", path.display());
+            let advice = "use --dir to start a second cluster in another directory";
+            let message = format!("a cluster is already running in {}; {advice}", path.display());
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
         }
         // It may have been temporary, and is now the user's.

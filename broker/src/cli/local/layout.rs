@@ -63,7 +63,7 @@ impl Layout {
         let data_of = |id: u16| std::path::absolute(dir.join(format!("node-{id}")));
         if data_of(1)?.to_str().is_none_or(|path| path.contains(',')) {
             return Err(io::Error::other(format!(
-                "log.dirs cannot name {}: it has a comma, or is not UTF-8",
+                "cannot use {} in log.dirs: the path contains a comma or is not UTF-8",
                 dir.display()
             )));
         }
@@ -72,7 +72,7 @@ impl Layout {
         if let Some(known) = known.filter(|known| *known > self.nodes || (*known < self.nodes && !self.may_grow)) {
             let dir = dir.display();
             return Err(io::Error::other(format!(
-                "the number of nodes in {dir} is {known}. Keep it, or choose another --dir"
+                "the number of nodes in {dir} is {known}. Use that number, or choose another --dir"
             )));
         }
 
@@ -101,7 +101,7 @@ impl Layout {
                     let reservation =
                         if is_ours { Err(io::ErrorKind::AddrInUse.into()) } else { Reservation::new(port) };
                     let tell = |error: &io::Error| {
-                        let _ = writeln!(io::stderr(), "Node {id} gets a new port in place of {port}: {error}");
+                        let _ = writeln!(io::stderr(), "Node {id} gets a new port instead of {port}: {error}");
                     };
                     reservation.inspect_err(tell).ok()
                 } else {
@@ -187,7 +187,7 @@ mod tests {
     fn fewer_nodes_than_the_directory_has_are_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("node-3")).unwrap();
-        assert!(ports(dir.path(), 1, None).unwrap_err().contains("is 3. Keep it"));
+        assert!(ports(dir.path(), 1, None).unwrap_err().contains("is 3. Use that number"));
         assert!(!file_of(dir.path(), 1).exists());
     }
 }

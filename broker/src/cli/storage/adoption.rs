@@ -21,7 +21,7 @@ pub(in crate::cli) struct Arguments {
     /// Only check this node, and write nothing. The node may be running.
     #[arg(long)]
     dry_run: bool,
-    /// Nodes that are gone, and that the move does not wait for. A majority of the voters must take part.
+    /// Permanently lost nodes, which the migration does not wait for. A majority of the voters must take part.
     #[arg(long, value_name = "NODE_ID", value_delimiter = ',')]
     gone: Vec<i32>,
 }
@@ -29,7 +29,7 @@ pub(in crate::cli) struct Arguments {
 pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
     if !arguments.dry_run {
         return Err(
-            "This command only checks, and needs --dry-run. A start of Milena adopts the directories.".to_owned()
+            "This command only runs a check, and needs --dry-run. Milena adopts the directories at startup.".to_owned()
         );
     }
     run(arguments, async |Loaded { config, warnings, .. }| {
@@ -74,7 +74,8 @@ fn run(arguments: &Arguments, command: impl AsyncFnOnce(Loaded) -> Result<(), Er
 fn show(Rehearsal { report, findings }: &Rehearsal, target: &str) -> Result<(), Error> {
     let refusals: Vec<String> = findings.refusals.iter().map(ToString::to_string).collect();
     let taken = format!("{target} takes over:");
-    for (title, lines) in [(&*taken, report), ("Warnings:", &findings.warnings), ("This forbids the move:", &refusals)]
+    for (title, lines) in
+        [(&*taken, report), ("Warnings:", &findings.warnings), ("Problems that prevent the migration:", &refusals)]
     {
         if !lines.is_empty() {
             say(title);
@@ -84,8 +85,8 @@ fn show(Rehearsal { report, findings }: &Rehearsal, target: &str) -> Result<(), 
         }
     }
     if !refusals.is_empty() {
-        return Err(format!("this node cannot move to {target}. Nothing was changed").into());
+        return Err(format!("this node cannot migrate to {target}. Nothing was changed").into());
     }
-    say(&format!("This node can move to {target}. Nothing was changed."));
+    say(&format!("This node can migrate to {target}. Nothing was changed."));
     Ok(())
 }

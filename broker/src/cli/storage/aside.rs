@@ -24,28 +24,28 @@ pub(in crate::cli) struct Arguments {
     /// The Kafka configuration file to use.
     #[arg(long, short)]
     config: PathBuf,
-    /// Print the records of this entry of the list.
+    /// Print the records of this quarantined entry.
     #[arg(long, value_name = "PATH", conflicts_with = "remove")]
     print: Option<PathBuf>,
-    /// Remove these entries of the list for good.
+    /// Permanently remove these quarantined entries.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     remove: Vec<PathBuf>,
-    /// Write the committed records of these entries to --to-file or --to-topic. The entries stay.
+    /// Write the committed records of these entries to --to-file or --to-topic. The entries are kept.
     #[arg(long, value_name = "PATH", num_args = 1.., requires = "destination")]
     export: Vec<PathBuf>,
-    /// A new file, which gets one line of JSON for each record.
+    /// Export to this new file, with one line of JSON for each record.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap_server", "command_config"])]
     to_file: Option<PathBuf>,
-    /// A topic that is not compacted.
+    /// Export to this topic, which must not be compacted.
     #[arg(long, value_name = "TOPIC", requires = "bootstrap_server")]
     to_topic: Option<String>,
     /// A broker of the cluster that has --to-topic.
     #[arg(long, value_name = "HOST:PORT", requires = "to_topic")]
     bootstrap_server: Option<String>,
-    /// Properties file with a producer's keys.
+    /// Properties file with producer configs.
     #[arg(long, value_name = "FILE", requires = "to_topic")]
     command_config: Option<String>,
-    /// The first offset to export. The default is the one that the list names, or else the first.
+    /// The first offset to export. The default is the offset shown in the list, or else the first offset.
     #[arg(long, value_name = "OFFSET", requires = "export")]
     from_offset: Option<i64>,
     /// Also export the records of transactions that have no marker.
@@ -82,7 +82,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
             say(&format!("{:>14} bytes  {}", found.bytes, found.path.display()));
             if let Some(offset) = found.own_from {
                 say(&format!(
-                    "{:22}An export begins at offset {offset}: the other cluster has copied the earlier records.",
+                    "{:22}An export starts at offset {offset}: the other cluster has copied the earlier records.",
                     ""
                 ));
             }
@@ -91,9 +91,9 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
             return Err(format!("the list is incomplete: {error}"));
         }
         say(if all.is_empty() {
-            "Nothing lies aside."
+            "No quarantined records."
         } else {
-            "Look at an entry with --print PATH, save it with --export PATH, and remove it with --remove PATH."
+            "View an entry with --print PATH, save it with --export PATH, and remove it with --remove PATH."
         });
     }
 
@@ -124,13 +124,13 @@ fn export(arguments: &Arguments, all: &[Aside]) -> Result<ExitCode, String> {
 }
 
 fn has_no_records(path: &Path) -> String {
-    format!("{} has no records that can be read", path.display())
+    format!("{} has no readable records", path.display())
 }
 
 fn entry<'a>(all: &'a [Aside], path: &Path) -> Result<&'a Aside, String> {
     let wanted = path.canonicalize().map_err(|error| format!("cannot open {}: {error}", path.display()))?;
     let found = all.iter().find(|found| found.path.canonicalize().is_ok_and(|found| found == wanted));
-    found.ok_or_else(|| format!("{} does not lie aside in a log dir of this node", path.display()))
+    found.ok_or_else(|| format!("{} is not a quarantined entry in a log dir of this node", path.display()))
 }
 
 #[cfg(test)]

@@ -18,10 +18,10 @@ pub(in crate::cli) struct Arguments {
     /// Other controllers whose disks have survived, and that will join the new quorum.
     #[arg(long, value_name = "NODE_ID", value_delimiter = ',', conflicts_with = "join")]
     keep: Vec<i32>,
-    /// Begin no quorum: set this node's metadata log aside, so that it takes the metadata of the running controllers.
+    /// Do not create a quorum: quarantine this node's metadata log, and fetch the metadata from the running controllers.
     #[arg(long)]
     join: bool,
-    /// Do it. Without this option the command only says what it would do.
+    /// Make the changes. Without this option the command only prints what it would do.
     #[arg(long)]
     yes: bool,
 }
@@ -47,7 +47,7 @@ async fn open(arguments: &Arguments) -> Outcome {
     let names_others = quorum.voters.iter().any(|voter| voter.node_id != config.node_id)
         || (quorum.voters.is_empty() && (!quorum.bootstrap_servers.is_empty() || quorum.zookeeper.is_some()));
     if arguments.join && !names_others {
-        return Err("The file names no other controller that this node could join.".into());
+        return Err("The configuration file lists no other controller that this node could join.".into());
     }
 
     let env = milena_replica::env::system();
@@ -58,17 +58,17 @@ async fn open(arguments: &Arguments) -> Outcome {
 fn join(arguments: &Arguments, node: &StoppedNode) -> Outcome {
     let id = node.controller.node_id;
     say(&format!(
-        "Node {id} keeps its partitions and takes the metadata of the running controllers. Its replicas then follow \
-         their leaders: records that only this node has may be removed from them. Replicas that the new metadata does \
-         not give it are kept as -stray."
+        "Node {id} keeps its partitions and fetches the metadata from the running controllers. Its replicas then \
+         follow their leaders: records that only this node has may be removed. Replicas that the new metadata does \
+         not assign to this node are kept as -stray directories."
     ));
     if !arguments.yes {
-        say("Nothing was changed. To go on, add --yes.");
+        say("Nothing was changed. To continue, add --yes.");
         return Ok(());
     }
 
     let place = node.join()?;
-    say(&format!("The metadata log is in {} now. Start node {id}.", place.display()));
+    say(&format!("The old metadata log was moved to {}. Start node {id}.", place.display()));
     Ok(())
 }
 
@@ -76,8 +76,8 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
     let id = node.controller.node_id;
     if !node.controller.is_controller {
         return Err(format!(
-            "Node {id} is no controller. Recover a controller and then use --join here. If none has survived, give this \
-             node the controller role first."
+            "Node {id} is not a controller. Recover a controller and then use --join here. If no controller has \
+             survived, give this node the controller role first."
         )
         .into());
     }
@@ -91,8 +91,8 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
     let answering = recovery.answering(env).await?;
     if !answering.is_empty() {
         return Err(format!(
-            "Other controllers answer: {}. If they are a majority with node {id}, start it and nothing is lost. If not, \
-             stop them, and name them with --keep.",
+            "Other controllers are running: {}. If they form a majority with node {id}, start this node, and nothing \
+             is lost. Otherwise stop them, and list them in --keep.",
             list(&answering)
         )
         .into());
@@ -101,13 +101,14 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
     let recovered = recover(recovery.image(), &gone, random_uuid());
     say(&describe(id, &gone, recovery.image().offset, &recovered).join("\n"));
     if !arguments.yes {
-        say("Nothing was changed. If one more disk can be brought back, try that first: a majority loses nothing.");
-        say("To confirm that the others are gone for good, add --yes.");
+        say("Nothing was changed. If one more disk can be restored, try that first: with a majority of the voters, \
+            nothing is lost.");
+        say("To confirm that the other controllers are permanently lost, add --yes.");
         return Ok(());
     }
 
     node.found(recovery, &recovered.image)?;
-    say(&format!("Node {id} is the only voter now. Start it first, and then new nodes with empty log dirs."));
+    say(&format!("Node {id} is now the only voter. Start it first, and then start new nodes with empty log dirs."));
     say("On each other node that has survived, run \"milena storage recover --join\" before you start it again.");
     Ok(())
 }
@@ -116,20 +117,22 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
 fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -> Vec<String> {
     let beginning = if gone.is_empty() {
         format!(
-            "Node {id} begins a new quorum, and no voter is given up. That is needed only after a restore from a backup."
+            "Node {id} creates a new quorum, and no voter is declared lost. This is needed only after a restore from \
+             a backup."
         )
     } else {
         format!(
-            "Node {id} begins a new quorum without the nodes {}. It refuses their disks.\n\
-             Never start these disks again: together they would serve as a second cluster.",
+            "Node {id} creates a new quorum without the nodes {}, and rejects their disks.\nNever start nodes on \
+             these disks again: together they would form a second cluster.",
             list(gone)
         )
     };
     let mut lines = vec![
         beginning,
-        format!("Changes of the metadata after offset {offset} are lost."),
+        format!("Metadata changes after offset {offset} are lost."),
         format!(
-            "{} partitions keep a replica that was in sync at that offset. Records written without it are lost.",
+            "{} partitions keep a replica that was in sync at that offset. Records that this replica did not receive \
+             are lost.",
             recovered.in_sync.len()
         ),
     ];
@@ -140,7 +143,7 @@ fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -
         }
     };
     name_all(&recovered.behind, "keep only replicas that were out of sync, and lose their newest records");
-    name_all(&recovered.lost, "have no replica left, and begin empty when new nodes take the ids of theirs");
+    name_all(&recovered.lost, "have no replica left, and start empty when new nodes reuse the ids of the lost nodes");
     lines
 }
 

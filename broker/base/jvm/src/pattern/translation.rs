@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
         } else if self.eat("?<") {
             let name = Some(self.name()?);
             if self.groups.contains(&name) {
-                return Err("two groups have one name".into());
+                return Err("two groups have the same name".into());
             }
             self.begin_capture(name)
         } else if self.eat("?") {
@@ -278,7 +278,7 @@ impl<'a> Reader<'a> {
             'k' => {
                 let name = self.eat("<").then(|| self.name()).transpose()?;
                 let index = self.groups.iter().position(|known| name.is_some() && *known == name);
-                self.reference(1 + index.ok_or(r"\k names no group")?)?
+                self.reference(1 + index.ok_or(r"\k does not refer to a group")?)?
             }
             digit => {
                 let mut number = digit as usize - '0' as usize;

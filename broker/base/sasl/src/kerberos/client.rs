@@ -79,7 +79,7 @@ impl Initiator {
         if let (Err(_), Some(Keytab { file, principal }), Some(memory)) = (&outcome, &self.keytab, &memory) {
             outcome = ticket(Some(principal), &[(c"client_keytab", file), (c"ccache", memory)]);
         }
-        outcome.map_err(|reason| format!("Kerberos gives no ticket for {}/{host}: {reason}", self.service))
+        outcome.map_err(|reason| format!("cannot get a Kerberos ticket for {}/{host}: {reason}", self.service))
     }
 
     /// The service's principal on a host with exactly this name.
@@ -93,7 +93,7 @@ impl Ticket {
     /// Answers the server's offer. Its signature proves that the server has the key of the service.
     pub(crate) fn choose(&mut self, offer: &[u8]) -> Result<Vec<u8>, String> {
         if !has_no_layer(&self.context.verify(offer)?) {
-            return Err("the server demands a security layer of GSSAPI".to_owned());
+            return Err("the server requires a GSSAPI security layer, which is not supported".to_owned());
         }
         self.context.wrap(&[NO_LAYER, 0, 0, 0])
     }

@@ -37,7 +37,8 @@ pub fn export_config_path() {
 
 /// Explains why GSSAPI cannot be used. Its user may not know that `key` chooses it by default.
 pub(crate) fn unusable(reason: &str, key: &str, keys: &BTreeMap<String, String>) -> ConfigError {
-    let hint = format!(". It is Kafka's default: {key} can name PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER");
+    let hint =
+        format!(". GSSAPI is Kafka's default: you can set {key} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER");
     let hint = if keys.contains_key(key) { "" } else { &hint };
     ConfigError(format!("the SASL mechanism GSSAPI (Kerberos) cannot be used: {reason}{hint}"))
 }
@@ -118,7 +119,7 @@ fn check_jvm(jvm: &JvmOptions) -> Result<(), String> {
     let Some(path) = jvm.path(CONFIG_PROPERTY) else { return Ok(()) };
     std::fs::File::open(path).map_err(|error| format!("cannot read {path}: {error}"))?;
     if std::env::var_os(CONFIG_VARIABLE).is_none_or(|exported| exported != path) {
-        return Err(format!("-D{CONFIG_PROPERTY} does not reach the library: set {CONFIG_VARIABLE}={path}"));
+        return Err(format!("-D{CONFIG_PROPERTY} has no effect on the Kerberos library: set {CONFIG_VARIABLE}={path}"));
     }
     Ok(())
 }
@@ -133,7 +134,8 @@ struct Keytab {
 impl Keytab {
     /// Reads the file, and fails unless it has a key of the principal.
     fn keys(&self) -> Result<Credentials, String> {
-        Credentials::acquire(Some(&self.principal), Usage::Accept, &[(c"keytab", &self.file)])
-            .map_err(|reason| format!("no key of {} from the keytab {}: {reason}", self.principal, self.file))
+        Credentials::acquire(Some(&self.principal), Usage::Accept, &[(c"keytab", &self.file)]).map_err(|reason| {
+            format!("cannot load the key of {} from the keytab {}: {reason}", self.principal, self.file)
+        })
     }
 }

@@ -55,9 +55,9 @@ impl Acceptor {
 
     /// Takes a client's first message. It reads the keytab anew, so a new key counts at once.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<Step, String> {
-        let ciphers = token::ciphers(token).ok_or("the message is no Kerberos ticket")?;
+        let ciphers = token::ciphers(token).ok_or("the message is not a Kerberos ticket")?;
         if !ciphers.into_iter().all(token::is_strong) && !site::allows_weak_crypto() {
-            return Err("the ticket uses RC4 or DES, and krb5.conf lacks allow_weak_crypto = true".to_owned());
+            return Err("the ticket uses RC4 or DES, and krb5.conf does not set allow_weak_crypto = true".to_owned());
         }
         let accepted = Context::accept(&self.keytab.keys()?, token);
         let Accepted { context, client, is_anonymous, answer } =
@@ -84,7 +84,8 @@ fn warn_of_replay_cache() {
     let dir = env::var("KRB5RCACHEDIR").or_else(|_| env::var("TMPDIR")).unwrap_or_else(|_| "/var/tmp".to_owned());
     if !is_elsewhere && let Err(error) = rustix::fs::access(&dir, rustix::fs::Access::WRITE_OK) {
         tracing::warn!(
-            "Kerberos logins fail while the replay cache in {dir} cannot be written: {error}. Set KRB5RCACHEDIR"
+            "Kerberos logins fail while the replay cache in {dir} cannot be written: {error}. Set KRB5RCACHEDIR to a \
+             writable directory"
         );
     }
 }
@@ -103,7 +104,7 @@ impl Candidate {
         // An authorization id may follow the choice. As in Kafka it is ignored: the ticket alone names the user.
         // kafka-python sends the name of the service there.
         if !has_no_layer(&self.context.verify(message)?) {
-            return Err("the client demands a security layer of GSSAPI".to_owned());
+            return Err("the client requires a GSSAPI security layer, which is not supported".to_owned());
         }
         Ok(Step::Done(Identity::user(&self.user)))
     }

@@ -93,7 +93,7 @@ pub(super) struct KeySet(Vec<Key>);
 impl KeySet {
     pub(super) fn parse(document: &[u8]) -> Result<Self, &'static str> {
         let document: Value = serde_json::from_slice(document).unwrap_or_default();
-        let keys = document["keys"].as_array().ok_or("it is no JSON Web Key Set")?;
+        let keys = document["keys"].as_array().ok_or("it is not a JSON Web Key Set")?;
         Ok(Self(keys.iter().filter_map(Key::parse).collect()))
     }
 

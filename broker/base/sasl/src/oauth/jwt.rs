@@ -42,7 +42,7 @@ impl<'a> Jwt<'a> {
             let (header, claims) = signed.split_once('.')?;
             Some(Self { header: json(header)?, claims: json(claims)?, signed, signature: decode(signature)? })
         });
-        Ok(parsed.ok_or("the token is no JSON Web Token")?)
+        Ok(parsed.ok_or("the token is not a JSON Web Token")?)
     }
 
     /// Whether an object of the header or the claims has a name twice. Parsing keeps only the last of its values.
@@ -54,7 +54,7 @@ impl<'a> Jwt<'a> {
     /// A claim that is a time.
     pub(super) fn time_ms(&self, claim: &str) -> Result<Option<i64>, Rejection> {
         let Some(value) = self.claims.get(claim) else { return Ok(None) };
-        Ok(Some((value.as_f64().ok_or("a time in the token is no number")? * 1000.0).round() as i64))
+        Ok(Some((value.as_f64().ok_or("a time in the token is not a number")? * 1000.0).round() as i64))
     }
 
     /// Whether a claim is this text, or a list that contains it.
@@ -79,7 +79,7 @@ impl<'a> Jwt<'a> {
             return Err("the token is not valid yet".into());
         }
         let user = self.claims[user_claim].as_str().map(str::trim_ascii).filter(|user| !user.is_empty());
-        Ok(Identity { expiry_ms: Some(expiry_ms), ..Identity::user(user.ok_or("the token names no user")?) })
+        Ok(Identity { expiry_ms: Some(expiry_ms), ..Identity::user(user.ok_or("the token contains no user name")?) })
     }
 }
 

@@ -44,10 +44,10 @@ impl Expected<'_> {
         let jwt = Jwt::parse(token).map_err(|rejection| rejection.reason)?;
         KeySet::parse(key_set)?.verify(&jwt)?;
         if jwt.repeats_a_name() || jwt.header.get("crit").is_some() {
-            return Err("the token has a claim twice, or needs an unknown extension");
+            return Err("the token has a duplicate claim, or needs an unknown extension");
         }
         if jwt.claims["iss"] != self.issuer {
-            return Err("the token is of another issuer");
+            return Err("the token is from another issuer");
         }
         let has_other_audiences = jwt.claims["aud"].as_array().is_some_and(|all| all.len() > 1);
         let is_of_other_client = jwt.claims.get("azp").map_or(has_other_audiences, |party| party != self.client_id);

@@ -126,7 +126,7 @@ impl Provider {
             Err(Failure { reason, is_retriable }) => {
                 let mut state = self.state();
                 (state.is_fetching, state.next_fetch_ms) = (false, now_ms + RETRY_MS);
-                let reason = format!("{URL} gives no token: {reason}");
+                let reason = format!("cannot get a token from {URL}: {reason}");
                 let is_retriable = is_retriable && !state.token.expose().is_empty();
                 Err(state.failure.insert(Failure { reason, is_retriable }).clone())
             }
@@ -147,7 +147,7 @@ impl Provider {
             Some(_) => json["access_token"].as_str().or(json["id_token"].as_str()),
             None => str::from_utf8(answer).ok(),
         };
-        let token = token.ok_or("the answer has no access_token")?.trim();
+        let token = token.ok_or("the response has no access_token")?.trim();
         let expiry_ms = Jwt::parse(token).and_then(|jwt| jwt.time_ms("exp")).map_err(|rejection| rejection.reason)?;
         Ok((Secret::new(token), expiry_ms.ok_or("the token has no expiry")?))
     }

@@ -62,13 +62,13 @@ impl Rules {
     pub(super) fn check(&self, jwt: &Jwt<'_>, now_ms: i64) -> Result<Identity, Rejection> {
         self.jwks.verify(jwt)?;
         if jwt.repeats_a_name() {
-            return Err("the token has a claim twice".into());
+            return Err("the token has a duplicate claim".into());
         }
         if jwt.header.get("crit").is_some() {
             return Err("the token needs an unknown extension".into());
         }
         if self.issuer.as_ref().is_some_and(|issuer| jwt.claims["iss"] != *issuer) {
-            return Err("the token is of another issuer".into());
+            return Err("the token is from another issuer".into());
         }
         if self.audiences.as_ref().is_some_and(|all| !all.iter().any(|audience| jwt.contains("aud", audience))) {
             return Err("the token is for another audience".into());
@@ -92,7 +92,7 @@ impl Rules {
         let audiences = jwt.claims["aud"].as_array().filter(|_| self.audiences.is_some()).into_iter().flatten();
         let mut texts = ["iss", "sub", "jti"].into_iter().map(|claim| &jwt.claims[claim]).chain(audiences);
         if texts.any(|value| !value.is_string() && !value.is_null()) {
-            return Err("a name in the token is no text".into());
+            return Err("a name in the token is not a string".into());
         }
         Ok(())
     }

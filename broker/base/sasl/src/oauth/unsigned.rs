@@ -67,7 +67,7 @@ impl Template {
         }
         if claims.is_empty() {
             return Err(ConfigError(
-                "the JAAS configuration lacks the option unsecuredLoginStringClaim_sub".to_owned(),
+                "the JAAS configuration is missing the option unsecuredLoginStringClaim_sub".to_owned(),
             ));
         }
         Ok(Self { claims, lifetime_seconds: number(LIFETIME, modules.option(OAuthBearer, LIFETIME), 3600)? })

@@ -34,7 +34,7 @@ impl Lookup<'_> {
         let token = self.image.delegation_tokens.get(token_id).filter(|token| !token.is_expired(self.now_ms));
         let token = token.ok_or(Refusal::Hidden("the delegation token is unknown or has expired"))?;
         if token.owner.principal_type() != "User" {
-            return Err(Refusal::Hidden("the owner of the delegation token is no user"));
+            return Err(Refusal::Hidden("the owner of the delegation token is not a user"));
         }
         let identity =
             Identity { user: token.owner.name().to_owned(), expiry_ms: Some(token.expiry_timestamp), by_token: true };
@@ -79,7 +79,7 @@ impl Challenge {
         let [_, nonce] = attributes(covered, ["c=", "r="]).ok_or(MALFORMED)?;
         // CVE-2024-56128. librdkafka before 2.6.1 repeats its own nonce in front, which Kafka 3.9 accepts, too.
         if nonce != self.nonce && nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
-            return Err(Refusal::Hidden("the nonce is not that of this exchange"));
+            return Err(Refusal::Hidden("the nonce does not match this exchange"));
         }
         let transcript = format!("{},{covered}", self.transcript);
         let signature = hash.hmac(&credential.stored_key, transcript.as_bytes());

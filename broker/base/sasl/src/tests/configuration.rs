@@ -99,12 +99,12 @@ fn kerberos_options_that_cannot_be_honoured_are_refused() {
     };
     for (error, reason) in [
         (configure(&[("sasl.enabled.mechanisms", "PLAIN,GSSAPI")]).unwrap_err().0, "must have one com.sun."),
-        (server(KEYTAB, ""), "needs storeKey=true. It is Kafka's default"),
+        (server(KEYTAB, ""), "needs storeKey=true. GSSAPI is Kafka's default"),
         (server("useKeyTab=true keyTab=file storeKey=true principal=*", ""), "the name of one principal"),
         (server("useTicketCache=true principal=kafka", ""), "needs useKeyTab=true"),
         (server(KEYTAB, "-Djava.security.krb5.realm=SHOP"), "realm is not supported"),
         (server(KEYTAB, "-Djava.security.krb5.conf=/absent"), "cannot read /absent"),
-        (server(KEYTAB, "-Djava.security.krb5.conf=/dev/null"), "does not reach the library"),
+        (server(KEYTAB, "-Djava.security.krb5.conf=/dev/null"), "has no effect on the Kerberos library"),
         (client("keyTab=file principal=ann"), "keyTab needs useKeyTab=true"),
         (client("ticketCache=file"), "ticketCache needs useTicketCache=true"),
         (client("useTicketCache=true serviceName=other"), "but sasl.kerberos.service.name is kafka"),

@@ -90,7 +90,7 @@ fn an_unclear_identity_or_region_is_refused() {
     for (more, words) in [
         (&KEY[..], "set sasl.aws.region"),
         (&KEY[..1], "needs both"),
-        (&[("sasl.aws.region", "eu-west-1/a")][..], "must name a region"),
+        (&[("sasl.aws.region", "eu-west-1/a")][..], "must be a region"),
         (&[("sasl.mechanism", "AWS_MSK_IAM"), ("sasl.jaas.config", with_role)][..], "awsRoleArn is not supported"),
     ] {
         assert!(url(more, "127.0.0.1").unwrap_err().contains(words), "{words}");

@@ -60,13 +60,13 @@ fn every_claim_is_checked() {
         (json!({"exp": null}), "the token has no expiry"),
         (json!({"nbf": NOW + 31}), "the token is not valid yet"),
         (json!({"iat": null}), "the token has no time of issue"),
-        (json!({"iss": null}), "the token is of another issuer"),
+        (json!({"iss": null}), "the token is from another issuer"),
         (json!({"aud": "other"}), "the token is for another audience"),
-        (json!({"sub": " "}), "the token names no user"),
+        (json!({"sub": " "}), "the token contains no user name"),
         (json!({"iat": -1}), "the token has an impossible time of issue"),
         (json!({"iat": NOW + 61}), "the token has an impossible time of issue"),
-        (json!({"jti": 5}), "a name in the token is no text"),
-        (json!({"aud": ["kafka", 5]}), "a name in the token is no text"),
+        (json!({"jti": 5}), "a name in the token is not a string"),
+        (json!({"aud": ["kafka", 5]}), "a name in the token is not a string"),
         (json!({"scope": "a a", "iat": NOW + 60}), "alice"),
         (json!({"scope": ""}), "alice"),
     ] {
@@ -80,8 +80,8 @@ fn a_token_with_a_claim_twice_is_refused() {
     let valid = format!(r#""sub":"alice","iss":"provider","aud":"kafka","iat":{NOW},"exp":{NOW}"#);
     for (more, expected) in [
         (r#""url":"a\":\u003a\\","in":[{"sub":1}]"#, "alice"),
-        (r#""sub":"admin""#, "the token has a claim twice"),
-        (r#""\u0073ub":"admin""#, "the token has a claim twice"),
+        (r#""sub":"admin""#, "the token has a duplicate claim"),
+        (r#""\u0073ub":"admin""#, "the token has a duplicate claim"),
     ] {
         let parts = [json!({"alg": "EdDSA", "kid": "1"}).to_string(), format!("{{{valid},{more}}}")];
         let signed = parts.map(|part| BASE64.encode(part)).join(".");

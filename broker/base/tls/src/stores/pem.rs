@@ -41,5 +41,5 @@ fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
 
 fn decode(body: &str) -> Result<Vec<u8>, Error> {
     let bytes = STANDARD.decode(body.split_whitespace().collect::<String>()).ok().filter(|bytes| !bytes.is_empty());
-    bytes.ok_or_else(|| "a PEM block is damaged".into())
+    bytes.ok_or_else(|| "a PEM block is corrupt".into())
 }

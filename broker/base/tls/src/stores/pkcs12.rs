@@ -68,7 +68,7 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
         error if is_about_cipher(&error) => format!("the cipher of the private key is not supported; {CONVERT_KEY}"),
         error => format!("ssl.key.password does not decrypt the private key ({error})"),
     })?;
-    store.keys.first().map(|bag| key(&bag.key)).ok_or_else(|| "the private key is damaged".into())
+    store.keys.first().map(|bag| key(&bag.key)).ok_or_else(|| "the private key is corrupt".into())
 }
 
 fn key(key: &PrivateKey) -> PrivateKeyDer<'static> {

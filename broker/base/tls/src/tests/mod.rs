@@ -116,10 +116,11 @@ fn a_client_needs_a_valid_certificate_of_a_trusted_authority() {
             of("constrained-v1"),
             "the name DNSName(localhost), which the nameConstraints of CN=constrained do not allow",
         );
-        fails(of("too-deep-v1"), "its issuer CN=intermediate has more authorities below it");
-        for name in ["foreign", "foreign-v1", "signed-by-leaf-v1"] {
+        fails(of("too-deep-v1"), "its issuer CN=intermediate has more CAs below it");
+        for name in ["foreign", "foreign-v1"] {
             fails(of(name), "no authority");
         }
+        fails(of("signed-by-leaf-v1"), "is not a CA");
         let without = load(&store("trust", "ca.pem")).unwrap();
         fails(principal(&server, &without), "no certificates");
         let lenient = showing("broker.pem", &format!("client.auth=requested | {protocol}"));
@@ -132,7 +133,7 @@ fn a_client_needs_a_valid_certificate_of_a_trusted_authority() {
 fn a_client_in_the_truststore_is_no_authority() {
     let server = showing("broker.pem", &format!("client.auth=required | {}", store("trust", "alice.pem")));
     for file in ["signed-by-alice.pem", "signed-by-alice-v1.pem"] {
-        fails(principal(&server, &showing(file, "")), "no authority");
+        fails(principal(&server, &showing(file, "")), "is not a CA");
     }
 }
 

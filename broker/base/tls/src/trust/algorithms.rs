@@ -15,7 +15,7 @@ use crate::names::dotted;
 
 /// How to replace a key that is not supported. No command can convert a key to another kind.
 pub(crate) const NEW_KEY: &str =
-    "`openssl req -new -newkey rsa:2048` makes a new key and a request for its certificate";
+    "`openssl req -new -newkey rsa:2048` creates a new key and a certificate signing request";
 const NEW_SIGNATURE: &str = "`openssl x509 -x509toreq -in CERTIFICATE -key KEY -copy_extensions copy | openssl x509 -req \
                              -CA ISSUER -CAkey ISSUER_KEY -copy_extensions copy -days 365 -sha256` signs it again";
 

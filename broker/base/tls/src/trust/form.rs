@@ -102,7 +102,7 @@ pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), String> {
     let is_consistent = encode(certificate).is_some_and(|encoded| encoded == certificate.as_raw());
     require(has_version && is_consistent && certificate.extensions_map().is_ok(), "is malformed")?;
     require(SIGNED_PART.describes(certificate.tbs_certificate.as_ref()), "is malformed")?;
-    require(certificate.issuer().iter().next().is_some(), "names no issuer")?;
+    require(certificate.issuer().iter().next().is_some(), "has no issuer")?;
 
     for extension in all {
         let id = names::dotted(&extension.oid);

@@ -85,7 +85,7 @@ impl Trust {
     ) -> Result<(), Error> {
         // The message has a header of 4 bytes, and 5 bytes around each certificate.
         if 4 + issuers.iter().chain([certificate]).map(|it| 5 + it.len()).sum::<usize>() > MESSAGE_BYTES_MAX {
-            return Err(format!("a chain of more than {MESSAGE_BYTES_MAX} bytes is refused").into());
+            return Err(format!("a chain of more than {MESSAGE_BYTES_MAX} bytes is rejected").into());
         }
 
         let certificate = names::parse(certificate)?;
@@ -95,7 +95,7 @@ impl Trust {
                 Refusal::Foreign => "no authority in the truststore has signed it",
                 Refusal::Fault(reason) => reason,
             };
-            format!("the certificate of {} is refused: {reason}", names::subject(&certificate)).into()
+            format!("the certificate of {} is rejected: {reason}", names::subject(&certificate)).into()
         })
     }
 

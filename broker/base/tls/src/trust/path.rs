@@ -79,7 +79,7 @@ fn check_root_is_meant(certificate: &X509Certificate<'_>, root: &X509Certificate
         meant.key_identifier.as_ref().zip(root_key).is_none_or(|(meant, key)| meant == key)
             && meant.authority_cert_serial.is_none_or(has_serial)
     });
-    require(is_meant, "names another certificate than that of the truststore in its authorityKeyIdentifier")
+    require(is_meant, "has an authorityKeyIdentifier that does not match the certificate in the truststore")
 }
 
 fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), String> {
@@ -89,18 +89,15 @@ fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), S
 }
 
 fn check_authority(issuer: &X509Certificate<'_>) -> Result<(), String> {
-    require(issuer.is_ca(), "is no authority: its basicConstraints lack CA:TRUE")?;
+    require(issuer.is_ca(), "is not a CA: its basicConstraints lack CA:TRUE")?;
     let may_sign = issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
-    require(may_sign, "is no authority: its keyUsage lacks keyCertSign")
+    require(may_sign, "is not a CA: its keyUsage lacks keyCertSign")
 }
 
 fn check_path_length(issuer: &X509Certificate<'_>, below: Path<'_, '_>) -> Result<(), String> {
     let authorities = below.iter().skip(1).filter(|authority| !names::is_self_issued(authority)).count();
     let limit = issuer.basic_constraints().ok().flatten().and_then(|found| found.value.path_len_constraint);
-    require(
-        limit.is_none_or(|limit| authorities <= limit as usize),
-        "has more authorities below it than its pathlen allows",
-    )
+    require(limit.is_none_or(|limit| authorities <= limit as usize), "has more CAs below it than its pathlen allows")
 }
 
 /// All our cipher suites sign the handshake, so both sides need `digitalSignature`.

@@ -171,5 +171,5 @@ async fn a_server_that_hangs_up_is_named() {
     drop(listener.accept().await.unwrap());
 
     let error = reading.await.unwrap().unwrap_err().to_string();
-    assert!(error.starts_with(&format!("ZooKeeper does not answer at {server} (")), "{error}");
+    assert!(error.starts_with(&format!("ZooKeeper does not respond at {server} (")), "{error}");
 }

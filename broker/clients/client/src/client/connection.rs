@@ -90,7 +90,7 @@ impl Connection {
 
 pub(super) fn failed(error: RequestError) -> Error {
     match &error {
-        RequestError::Broken(cause) => connection_error("The connection broke", cause),
+        RequestError::Broken(cause) => connection_error("The connection was lost", cause),
         RequestError::OtherAnswer => Error::disconnected(error.to_string()),
         RequestError::Unreadable(_) => Error::local("InvalidRequestException", error.to_string()),
         RequestError::Unsupported(_) => Error::local("UnsupportedVersionException", error.to_string()),

@@ -367,7 +367,10 @@ impl Client {
 
     async fn address_of(&mut self, id: i32) -> Result<Address, Error> {
         let node = self.cluster().await?.nodes.get(&id);
-        Ok(node.ok_or_else(|| Error::disconnected(format!("Node {id} is not there")))?.address.clone())
+        Ok(node
+            .ok_or_else(|| Error::disconnected(format!("Node {id} is not in the cluster metadata")))?
+            .address
+            .clone())
     }
 
     /// One that is open, or the first server that answers.

@@ -75,7 +75,7 @@ impl GroupConfig {
         let named = |classes: &str| classes.split(',').filter_map(Assignor::of_class).collect();
         let assignors = properties.get(STRATEGY).map_or_else(|| vec![Assignor::Range], named);
         if assignors.is_empty() {
-            return Err(properties.invalid(STRATEGY, "This tool has RangeAssignor and RoundRobinAssignor"));
+            return Err(properties.invalid(STRATEGY, "This tool supports RangeAssignor and RoundRobinAssignor"));
         }
         let commit_interval = properties.time("auto.commit.interval.ms", 5_000)?;
         Ok(Self {

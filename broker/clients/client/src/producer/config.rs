@@ -58,7 +58,7 @@ impl Config {
         let level =
             if properties.get(&key).is_some() { Level::new(properties.number(&key, 0)?) } else { Level::DEFAULT };
         if !level.is_valid_for(codec) {
-            return Err(properties.invalid(&key, "The codec has no such level"));
+            return Err(properties.invalid(&key, "The codec does not support this level"));
         }
         let classes = [("org.apache.kafka.clients.producer.RoundRobinPartitioner", Partitioning::RoundRobin)];
         let ignores_keys = properties.boolean("partitioner.ignore.keys", false)?;

@@ -104,7 +104,7 @@ impl Unparsed {
             (Some(format), Some(text), Some(references)) if references.len() <= REFERENCES_MAX => {
                 Ok(Self { path, format, text: text.to_owned(), references })
             }
-            _ => Err(RegistryError::unusable("the registry's answer is no Avro, Protobuf or JSON schema")),
+            _ => Err(RegistryError::unusable("the registry's response is not an Avro, Protobuf or JSON schema")),
         }
     }
 
@@ -122,7 +122,7 @@ fn resolve(answer: &Json, get: Get<'_>) -> Result<(Arc<Schema>, usize), Registry
     loop {
         if let Some((_, path)) = current.references.iter().find(|(_, path)| !parsed.contains_key(path)) {
             if waiting.iter().any(|schema| schema.path == *path) {
-                return Err(RegistryError::unusable("the references of the schema form a circle"));
+                return Err(RegistryError::unusable("the references of the schema form a cycle"));
             }
             if waiting.len() + parsed.len() >= REFERENCES_MAX || text_bytes > TEXT_BYTES_MAX {
                 return Err(RegistryError::unusable("the references of the schema are too many or too large"));
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn each_reference_is_requested_once_and_endless_ones_are_refused() {
         assert_eq!(follow(|version| (version + 1..10).collect()), (Ok(()), 10));
-        assert!(follow(|version| vec![version % 2 + 1]).0.unwrap_err().contains("circle"));
+        assert!(follow(|version| vec![version % 2 + 1]).0.unwrap_err().contains("cycle"));
 
         let (found, requests) = follow(|version| vec![version + 1]);
         assert!(found.unwrap_err().contains("too many") && requests == REFERENCES_MAX + 1);

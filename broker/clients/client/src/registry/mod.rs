@@ -131,7 +131,7 @@ impl Registry {
     pub async fn schema_within(&self, lookup: &Lookup, time: Duration) -> Found {
         timeout(time, self.look_up(lookup.clone())).await.unwrap_or_else(|_| {
             self.cached(lookup).unwrap_or_else(|| {
-                let error = RegistryError::new(None, "the registry does not answer in time");
+                let error = RegistryError::new(None, "the registry did not respond in time");
                 self.cache.lock().add_failure(lookup.clone(), error.clone(), Instant::now());
                 Err(error)
             })
@@ -196,7 +196,7 @@ impl Registry {
             let url = format!("{}/{}", urls[index], path.trim_start_matches('/'));
             outcome = match rest.send(method, &url, authorization, body, bytes_max) {
                 Ok(answer) => Self::read(answer.status().as_u16(), answer.body(), login.as_ref()),
-                Err(reason) => Err(RegistryError::new(None, format!("no answer from {}: {reason}", urls[index]))),
+                Err(reason) => Err(RegistryError::new(None, format!("no response from {}: {reason}", urls[index]))),
             };
             if !outcome.as_ref().is_err_and(|error| error.status.is_none_or(|status| status >= 500)) {
                 break;
@@ -210,15 +210,15 @@ impl Registry {
         let failure = |message: &str| RegistryError::new(Some(status), message);
         let json = if answer.is_empty() { Ok(Json::Null) } else { Json::from_bytes(answer) };
         match status {
-            200..300 => json.map_err(|_| failure("the answer is not JSON, so this may not be a schema registry")),
+            200..300 => json.map_err(|_| failure("the response is not JSON, so this may not be a schema registry")),
             300..400 => Err(failure("the registry redirects, which is not followed; configure the final address")),
             _ => {
                 let json = json.unwrap_or(Json::Null);
                 let message = match (json.get("message").and_then(Json::as_str), login) {
                     (Some(message), Some(login)) => login.hide_in(message),
                     (Some(message), None) => message.to_owned(),
-                    (None, _) if status == 401 => "the registry's login is missing or wrong".to_owned(),
-                    (None, _) => format!("the registry answers with HTTP status {status}"),
+                    (None, _) if status == 401 => "the credentials for the registry are missing or wrong".to_owned(),
+                    (None, _) => format!("the registry returned HTTP status {status}"),
                 };
                 let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
                 let error_code = json.get("error_code").and_then(Json::as_number);

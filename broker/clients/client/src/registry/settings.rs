@@ -68,8 +68,10 @@ impl Settings {
             (Some(user_info), None) if user_info.contains(':') => Some(Login::basic(user_info)),
             (Some(_), None) => return Err("the registry's login must have the form USER:PASSWORD".to_owned()),
             (None, Some(token)) if token.bytes().all(|byte| byte.is_ascii_graphic()) => Some(Login::bearer(token)),
-            (None, Some(_)) => return Err("bearer.auth.token has a character that no token has".to_owned()),
-            (Some(_), Some(_)) => return Err("the registry takes a password or bearer.auth.token, not both".to_owned()),
+            (None, Some(_)) => return Err("bearer.auth.token contains an invalid character".to_owned()),
+            (Some(_), Some(_)) => {
+                return Err("set either a password or bearer.auth.token for the registry, not both".to_owned());
+            }
         };
 
         Ok(Some(Self { urls: urls.into_iter().map(|(url, _)| url).collect(), login }))

@@ -15,7 +15,7 @@ const UPGRADE: i8 = 1;
 /// The options of `milena guard`.
 #[derive(Debug, Args)]
 pub struct Guard {
-    /// Brokers of the cluster; the first one that answers is asked
+    /// Brokers of the cluster; the first broker that responds is used
     #[arg(long, default_value = "localhost:9092", value_name = "host:port,…", value_delimiter = ',')]
     bootstrap_server: Vec<String>,
     /// A client's properties file with security.protocol, ssl.* and sasl.*
@@ -40,8 +40,9 @@ impl Guard {
                 answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
             });
             updated.await?;
-            say("The nodes now guard their directories; a stopped node does so at its next start.");
-            say("Apache Kafka starts on them only after milena storage release.");
+            say("The nodes now guard their directories against Apache Kafka; a stopped node does so at its next \
+                startup.");
+            say("Apache Kafka can start on these directories only after milena storage release.");
             Ok(())
         })
     }

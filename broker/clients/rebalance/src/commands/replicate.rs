@@ -22,13 +22,13 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The options of `milena replicate`.
 #[derive(Debug, Args)]
 pub struct Replicate {
-    /// Brokers of the cluster; the first one that answers is asked
+    /// Brokers of the cluster; the first broker that responds is used
     #[arg(long, default_value = "localhost:9092", value_name = "host:port,…", value_delimiter = ',')]
     bootstrap_server: Vec<String>,
-    /// How many replicas each partition is to have at least
+    /// The minimum number of replicas for each partition
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: u16,
-    /// Only this topic; may be given several times. Without it all topics, also those of groups and transactions
+    /// Only this topic; may be repeated. The default is all topics, including the internal topics
     #[arg(long)]
     topic: Vec<String>,
     /// A client's properties file with security.protocol, ssl.* and sasl.*
@@ -55,11 +55,13 @@ impl Replicate {
             if let Some(unknown) =
                 self.topic.iter().find(|name| !layout.partitions.iter().any(|it| it.name.topic == **name))
             {
-                return Err(refusal(format!("there is no topic {unknown}")));
+                return Err(refusal(format!("the topic {unknown} does not exist")));
             }
             let alive = layout.brokers.len();
             if alive < factor {
-                return Err(refusal(format!("{factor} replicas need {factor} brokers, and {alive} are there")));
+                return Err(refusal(format!(
+                    "{factor} replicas need {factor} brokers, but the cluster has {alive} running"
+                )));
             }
 
             note_cordons(client, &mut layout).await;
@@ -70,7 +72,7 @@ impl Replicate {
                     layout.partitions.iter().find(|it| it.replicas.len() < factor && is_wanted(&it.name))
                 {
                     return Err(refusal(format!(
-                        "{} gets no more replicas: the other brokers are cordoned",
+                        "cannot add replicas to {}: the other brokers are cordoned",
                         short.name
                     )));
                 }
@@ -78,7 +80,7 @@ impl Replicate {
                 return Ok(());
             }
 
-            say(format!("{} partitions get more replicas", moves.len()));
+            say(format!("adding replicas to {} partitions", moves.len()));
             for moves in moves.chunks(PARTITIONS_MAX) {
                 reassign(client, moves).await?;
             }
@@ -87,7 +89,7 @@ impl Replicate {
 }
 
 async fn reassign(client: &mut Client, moves: &[Move]) -> Result<(), Error> {
-    let refused = |what: &dyn Display, error: &Error| refusal(format!("{what} refuses more replicas: {error}"));
+    let refused = |what: &dyn Display, error: &Error| refusal(format!("cannot add replicas to {what}: {error}"));
     let request = reassignments::changes(moves.iter().map(|it| (&it.partition, Some(&it.to))));
     let errors = reassignments::alter(client, request).await.map_err(|error| refused(&"the cluster", &error))?;
     errors.first().map_or(Ok(()), |(partition, error)| Err(refused(partition, error)))
@@ -103,11 +105,15 @@ async fn wait(client: &mut Client) -> Result<(), Error> {
         }
 
         if left.len() != left_before {
-            say(format!("{} are being copied", left.len()));
+            say(format!("{} partitions are being copied", left.len()));
             (left_before, changed) = (left.len(), Instant::now());
         } else if changed.elapsed() >= STUCK {
             let some: Vec<String> = left.keys().take(3).map(ToString::to_string).collect();
-            say(format!("no progress: do all brokers run? {} are left, such as {}", left.len(), some.join(", ")));
+            say(format!(
+                "no progress: check that all brokers are running. {} partitions are left, such as {}",
+                left.len(),
+                some.join(", ")
+            ));
             changed = Instant::now();
         }
         sleep(LOOK_EVERY).await;

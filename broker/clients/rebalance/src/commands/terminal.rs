@@ -109,7 +109,7 @@ impl Meter {
             } else {
                 format!("Start it, or interrupt this command and run: milena decommission {id}")
             };
-            say(format!("Broker {id} is down, and its moves wait. {advice}"));
+            say(format!("Broker {id} is down, so its moves are waiting. {advice}"));
         }
         self.down = down;
 
@@ -119,7 +119,7 @@ impl Meter {
         } else if now >= self.last_change.1 + STUCK {
             self.end();
             let stuck: Vec<_> = progress.running.iter().map(|it| &it.partition).collect();
-            say(format!("No progress for a minute with {}. Do all their brokers run?", some(&stuck)));
+            say(format!("No progress for a minute on {}. Check that all their brokers are running.", some(&stuck)));
             self.last_change = (left, now);
         }
 

@@ -20,14 +20,14 @@ use crate::{
 pub(crate) const OPTIONS: &[Opt] = &[
     value(&["to-offset"], "offset", "Reset to this offset."),
     value(&["from-file"], "file", "Reset to the offsets in this CSV file."),
-    value(&["to-datetime"], "YYYY-MM-DDThh:mm:ss.sss", "Reset to the first offset since this time (UTC)."),
-    value(&["by-duration"], "PnDTnHnMnS", "Reset to the first offset since so long ago."),
-    flag(&["to-earliest"], "Reset to the first offset."),
-    flag(&["to-latest"], "Reset to the end."),
-    value(&["shift-by"], "number", "Move the committed offsets by so many records, back if negative."),
+    value(&["to-datetime"], "YYYY-MM-DDThh:mm:ss.sss", "Reset to the first offset at or after this time (UTC)."),
+    value(&["by-duration"], "PnDTnHnMnS", "Reset to the first offset within this duration before now."),
+    flag(&["to-earliest"], "Reset to the earliest offset."),
+    flag(&["to-latest"], "Reset to the latest offset."),
+    value(&["shift-by"], "number", "Shift the committed offsets by this number of records, backwards if negative."),
 ];
 pub(crate) const TO_CURRENT: Opt =
-    flag(&["to-current"], "Keep the committed offsets; those that lack one get the end.");
+    flag(&["to-current"], "Keep the committed offsets; partitions without one get the latest offset.");
 
 /// The names of these options.
 pub(crate) const PLACES: [&str; 8] =

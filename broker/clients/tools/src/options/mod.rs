@@ -47,26 +47,23 @@ pub(crate) const fn optional(names: &'static [&'static str], what: &'static str,
 
 /// `--bootstrap-server`, which nearly every tool has.
 pub(crate) const BOOTSTRAP_SERVER: Opt =
-    value(&["bootstrap-server", "b"], "host:port,…", "Brokers to connect to; one that answers is enough.");
+    value(&["bootstrap-server", "b"], "host:port,…", "Brokers to connect to; one reachable broker is enough.");
 /// `--bootstrap-controller`
 pub(crate) const BOOTSTRAP_CONTROLLER: Opt =
-    value(&["bootstrap-controller", "C"], "host:port,…", "Controllers to connect to, in place of brokers.");
+    value(&["bootstrap-controller", "C"], "host:port,…", "Controllers to connect to, instead of brokers.");
 /// `--command-config`
 pub(crate) const COMMAND_CONFIG: Opt =
-    value(&["command-config", "c"], "file", "Properties file with settings of the client, such as request.timeout.ms.");
+    value(&["command-config", "c"], "file", "Properties file with client configs, such as request.timeout.ms.");
 /// `--command-property`
-pub(crate) const COMMAND_PROPERTY: Opt = value(
-    &["command-property"],
-    "key=value",
-    "A setting of the client; it wins over --command-config. May be repeated.",
-);
+pub(crate) const COMMAND_PROPERTY: Opt =
+    value(&["command-property"], "key=value", "A client config; it overrides --command-config. May be repeated.");
 /// `--new-consumer` of Kafka 0.9 to 1.1.
 pub(crate) const NEW_CONSUMER: Opt = flag(&["new-consumer"], "Has no effect; accepted for old scripts.");
 
 /// Comes with `--bootstrap-server`, and stands in for it.
 const ZOOKEEPER: Opt = value(&["zookeeper"], "host:port,…/chroot", "Find the brokers through this ZooKeeper ensemble.");
 const HELP: Opt = flag(&["help", "h"], "Print this text.");
-const VERSION: Opt = flag(&["version"], "Print the version of Kafka that this tool stands for.");
+const VERSION: Opt = flag(&["version"], "Print the version of Kafka that this tool is compatible with.");
 
 /// Options of tools before Kafka 4, and those that took their place.
 const OLD_NAMES: [(&str, &str); 2] = [("broker-list", "bootstrap-server"), ("whitelist", "include")];
@@ -277,7 +274,7 @@ impl Options {
         match &self.words[..] {
             [] => Err(self.usage(format!("One of these commands is required: {list}"))),
             [word] if commands.contains(&&**word) => Ok(word),
-            [word] => Err(self.usage(format!("{word} is no command: choose from {list}"))),
+            [word] => Err(self.usage(format!("{word} is not a command: choose from {list}"))),
             [_, word, ..] => Err(self.usage(format!("unrecognized arguments: '{word}'"))),
         }
     }

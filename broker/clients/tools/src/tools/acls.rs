@@ -19,9 +19,9 @@ const OPTIONS: &[Opt] = &[
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
     flag(&["add"], "Add ACLs."),
-    flag(&["remove"], "Remove ACLs; all of the resource if no principal is given."),
+    flag(&["remove"], "Remove ACLs; all ACLs of the resource if no principal is given."),
     flag(&["list"], "List the ACLs of the given resources, or all."),
-    flag(&["force"], "Remove without asking."),
+    flag(&["force"], "Remove without asking for confirmation."),
     value(&["topic"], "topic", "A topic as the resource; '*' means all."),
     value(&["group"], "group", "A group as the resource; '*' means all."),
     value(&["transactional-id"], "id", "A transactional id as the resource; '*' means all."),
@@ -31,8 +31,8 @@ const OPTIONS: &[Opt] = &[
     value(
         &["resource-pattern-type"],
         "literal|prefixed|any|match",
-        "How to read the name of a resource; literal by default. For --list and --remove, any means both types, and \
-         match means every ACL that affects the resource.",
+        "The pattern type of the resource name; literal by default. For --list and --remove, any means both types, \
+         and match means every ACL that affects the resource.",
     ),
     value(
         &["operation"],
@@ -146,7 +146,10 @@ fn confirm(shell: &mut Shell, question: &str) -> Result<bool, Error> {
     shell.flush();
     match std::io::stdin().lines().next() {
         Some(Ok(answer)) => Ok(answer.eq_ignore_ascii_case("y")),
-        _ => Err(Error::local("InterruptException", "No answer on standard input; --force removes without asking.")),
+        _ => Err(Error::local(
+            "InterruptException",
+            "No confirmation on standard input; use --force to remove without confirmation.",
+        )),
     }
 }
 

@@ -24,38 +24,39 @@ pub(super) use session::{counted, printable, section};
 const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
-    value(&["mirror"], "name", "The mirror. --list and --describe show all without it."),
+    value(&["mirror"], "name", "The name of the mirror. Without it, --list and --describe show all mirrors."),
     flag(&["create"], "Create a mirror from --mirror-config. It copies nothing before --start."),
-    flag(&["alter"], "Replace all keys of a mirror with those of --mirror-config."),
-    flag(&["start"], "Mirror the topics that match --topics, also those that appear later."),
+    flag(&["alter"], "Replace all configs of a mirror with those of --mirror-config."),
+    flag(&["start"], "Mirror the topics that match --topics, including topics that are created later."),
     flag(&["list"], "List the mirrors."),
-    flag(&["describe"], "Show states, ends, lag and troubles."),
-    flag(&["pause"], "Hold the copy, and its log start."),
+    flag(&["describe"], "Show states, end offsets, lag and errors."),
+    flag(&["pause"], "Pause mirroring. The log start offset of the copy does not advance."),
     flag(
         &["resume"],
-        "Go on after a pause, a failure or an interrupted --stop. The log start follows the source again.",
+        "Resume after a pause, a failure or an interrupted --stop. The log start offset follows the source again.",
     ),
     flag(&["stop"], "Cut over: wait for the last records, then make the topics writable."),
-    flag(&["recover"], "Set failed or diverged topics aside, and copy them again."),
+    flag(&["recover"], "Quarantine failed or diverged topics, and copy them again."),
     flag(&["verify"], "Compare both clusters. The exit code is 1 unless they are equal."),
-    flag(&["delete"], "Delete a mirror whose topics are all stopped. The topics stay."),
+    flag(&["delete"], "Delete a mirror whose topics are all stopped. The topics are kept."),
     value(
         &["mirror-config"],
         "file",
-        "Properties file with the source's bootstrap.servers, a client's security keys, and mirror.* keys.",
+        "Properties file with the source's bootstrap.servers, client security configs, and mirror.* configs.",
     ),
     value(
         &["topics"],
         "regex",
-        "The topics. --start and --recover need it; the others take all by default. May be repeated.",
+        "The topics. --start and --recover require this option; other actions default to all topics. May be repeated.",
     ),
-    value(&["exclude"], "regex", "start: topics to leave out. May be repeated."),
+    value(&["exclude"], "regex", "start: topics to exclude. May be repeated."),
     flag(
         &["force"],
-        "stop: do not wait for the source, and abort open transactions. recover: give up the tier of a diverged topic.",
+        "stop: do not wait for the source, and abort open transactions. recover: discard a diverged topic's records \
+         in remote storage.",
     ),
     flag(&["json"], "describe: print everything as JSON."),
-    flag(&["yes"], "recover: do not ask."),
+    flag(&["yes"], "recover: do not ask for confirmation."),
 ];
 
 /// The options that only some actions take.
@@ -77,8 +78,11 @@ const ACTIONS: [(&str, &[&str], &[&str]); 11] = [
 ];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let options =
-        Options::parse("This tool copies another cluster with equal offsets, and cuts over.", OPTIONS, arguments)?;
+    let options = Options::parse(
+        "This tool mirrors the topics of another cluster with identical offsets, and performs the cutover.",
+        OPTIONS,
+        arguments,
+    )?;
     let action = action(&options)?;
     let name = if ["list", "describe"].contains(&action) {
         options.value("mirror")?
@@ -122,7 +126,7 @@ fn action(options: &Options) -> Result<&'static str, End> {
     };
     // A pattern that the shell has expanded must not select only its first topic.
     if let Some(word) = options.words().next() {
-        return Err(End::failed(format!("'{word}' belongs to no option. Put a pattern in quotes.")));
+        return Err(End::failed(format!("'{word}' does not belong to any option. Put a pattern in quotes.")));
     }
     for detail in DETAILS {
         if needed.contains(&detail) && !options.has(detail) {
@@ -161,7 +165,7 @@ async fn configure(session: &mut Session<'_>, action: &str, config: BTreeMap<Str
 
 async fn delete(session: &mut Session<'_>) -> Result<(), Error> {
     let mirror = session.name().to_owned();
-    let line = format!("Deleted mirror {mirror}. Its topics stay.");
+    let line = format!("Deleted mirror {mirror}. Its topics are kept.");
     session.ask(&Request::DeleteClusterMirror { mirror }).await?;
     session.say([line]);
     Ok(())
@@ -190,7 +194,9 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     let began: Vec<String> =
         mirror.topics.iter().filter(|topic| is_new(&topic.name, topic.state)).map(|topic| topic.name.clone()).collect();
     if began.is_empty() {
-        session.say(["No new topic began. Matching topics begin when they appear at the source.".to_owned()]);
+        session
+            .say(["No new topic is being mirrored. Matching topics are mirrored when they appear at the source."
+                .to_owned()]);
     }
     session.say(section(&format!("Started to mirror {}:", counted(began.len(), "topic")), began));
     session.say(describe::problems(&mirror));
@@ -202,10 +208,10 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     let refused = refused.chain(mirror.diverged.iter().map(|diverged| &*diverged.topic));
     let refused: BTreeSet<&str> = refused.filter(|name| !exclude.matches(name)).collect();
     if !refused.is_empty() {
-        return Err(refusal(format!("{} could not begin.", counted(refused.len(), "topic"))));
+        return Err(refusal(format!("Could not start to mirror {}.", counted(refused.len(), "topic"))));
     }
     if failure.is_some() && mirrored.is_empty() {
-        return Err(refusal("No topic could begin. The patterns are stored, and the brokers try again."));
+        return Err(refusal("Could not start to mirror any topic. The patterns are stored, and the brokers retry."));
     }
     Ok(())
 }
@@ -227,7 +233,7 @@ mod tests {
             ("--recover --yes", "Missing required argument \"[topics]\""),
             ("--stop --exclude a", "can't be used with option \"[exclude]\""),
             ("--delete --topics a", "can't be used with option \"[topics]\""),
-            ("--stop --topics a b", "'b' belongs to no option"),
+            ("--stop --topics a b", "'b' does not belong to any option"),
         ] {
             assert!(check(line).unwrap_err().contains(message), "{line}");
         }

@@ -26,16 +26,16 @@ const OPTIONS: [Opt; 25] = [
     COMMAND_CONFIG,
     flag(&["alter"], "Change configs."),
     flag(&["describe"], "Show configs that were set."),
-    flag(&["all"], "describe: show all configs, also those that nobody set."),
+    flag(&["all"], "describe: show all configs, including defaults."),
     value(
         &["entity-type"],
         "type",
-        "What has the configs: topics, clients, users, brokers, broker-loggers, ips, client-metrics or groups. users and \
-         clients go together.",
+        "The entity type: topics, clients, users, brokers, broker-loggers, ips, client-metrics or groups. users and \
+         clients can be combined.",
     ),
-    value(&["entity-name"], "name", "Which one; without it, --describe shows all."),
+    value(&["entity-name"], "name", "The entity name; without it, --describe shows all entities."),
     flag(&["entity-default"], "The defaults for all clients, users, brokers or ips."),
-    value(&["add-config"], "k1=v1,k2=[v1,v2]", "Configs to set. Brackets keep values with commas together."),
+    value(&["add-config"], "k1=v1,k2=[v1,v2]", "Configs to set. Put a value that contains commas in square brackets."),
     value(&["add-config-file"], "file", "A properties file with configs to set."),
     value(&["delete-config"], "k1,k2", "Configs to remove."),
     flag(&["force"], "Has no effect."),

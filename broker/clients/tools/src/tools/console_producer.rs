@@ -30,7 +30,7 @@ const OPTIONS: &[Opt] = &[
     COMMAND_CONFIG,
     COMMAND_PROPERTY,
     value(&["topic"], "topic", "The topic to send to."),
-    flag(&["sync"], "Wait for each record's acknowledgement, and end at the first error."),
+    flag(&["sync"], "Wait for each record's acknowledgement, and exit at the first error."),
     optional(&["compression-codec"], "codec", "none, gzip, snappy, lz4 or zstd; gzip without a value."),
     value(&["batch-size"], "bytes", "Sets batch.size."),
     value(&["message-send-max-retries"], "number", "Sets retries; 3 by default."),
@@ -122,7 +122,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
 fn producer_properties(options: &Options, shell: &Shell) -> Result<Properties, End> {
     let mut properties = shell.merged(options, "command-config", "command-property")?;
     if properties.get("transactional.id").is_some() {
-        return Err(End::of_class(properties.invalid("transactional.id", "This tool makes no transactions")));
+        return Err(End::of_class(properties.invalid("transactional.id", "This tool does not support transactions")));
     }
     for (option, key) in KEYS {
         if let Some(value) = options.value(option)? {

@@ -20,7 +20,7 @@ const OPTIONS: &[Opt] = &[
     COMMAND_PROPERTY,
     value(&["topic"], "topic", "The topic to read."),
     value(&["group"], "group", "The share group; console-share-consumer by default."),
-    flag(&["reject"], "Reject each printed record, where the default accepts it."),
+    flag(&["reject"], "Reject each printed record instead of accepting it."),
     flag(&["release"], "Release each printed record, so that it is delivered again."),
     flag(&["reject-message-on-error"], "Reject a record that cannot be formatted, and continue."),
     value(&["consumer-config"], "file", "Deprecated: use --command-config."),

@@ -79,7 +79,7 @@ impl Dump<'_> {
 
     fn base_offset(&self) -> Result<i64, End> {
         let digits = self.file_name().split('.').next().unwrap_or_default();
-        digits.parse().map_err(|_| End::failed(format!("The name of {} is no offset", self.path.display())))
+        digits.parse().map_err(|_| End::failed(format!("The name of {} is not an offset", self.path.display())))
     }
 
     fn note(&mut self, finding: Finding, one: i64, other: i64) {

@@ -15,7 +15,7 @@ const OPTIONS: [Opt; 9] = [
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
-    value(&["node-id"], "number", "describe: the node that is asked."),
+    value(&["node-id"], "number", "describe: the node to query."),
     value(
         &["feature"],
         "name=level",
@@ -24,7 +24,7 @@ const OPTIONS: [Opt; 9] = [
     value(&["release-version"], "version", "Set all features to the levels of this release, such as 4.4."),
     value(&["metadata"], "version", "Deprecated: the new metadata.version, such as 4.4-IV2."),
     flag(&["unsafe"], "Downgrade even if metadata is lost."),
-    flag(&["dry-run"], "Only check whether it can be done."),
+    flag(&["dry-run"], "Only check whether the change is possible."),
 ];
 
 const COMMANDS: [&str; 6] = ["describe", "upgrade", "downgrade", "disable", "version-mapping", "feature-dependencies"];

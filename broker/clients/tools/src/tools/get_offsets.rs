@@ -27,7 +27,7 @@ const OPTIONS: [Opt; 8] = [
         "latest (-1, the default), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5), \
          earliest-pending-upload (-6), or milliseconds since 1970.",
     ),
-    flag(&["exclude-internal-topics"], "Leave out the topics that Kafka itself writes."),
+    flag(&["exclude-internal-topics"], "Exclude internal topics."),
     value(&["offsets", "max-wait-ms"], "number", "Has no effect; accepted for old scripts."),
 ];
 

@@ -19,11 +19,11 @@ const OPTIONS: [Opt; 8] = [
     value(&["path-to-json-file"], "file", "The partitions: {\"partitions\": [{\"topic\": \"foo\", \"partition\": 1}]}"),
     value(&["topic"], "topic", "The topic of a single partition."),
     value(&["partition"], "number", "The index of this partition."),
-    flag(&["all-topic-partitions"], "All partitions that need it."),
+    flag(&["all-topic-partitions"], "All partitions that need an election."),
     value(
         &["election-type"],
         "preferred|unclean",
-        "preferred: back to the first replica. unclean: a replica that is not in sync, where no other is left; \
+        "preferred: elect the first replica. unclean: elect an out-of-sync replica if no in-sync replica is left; \
          records may be lost.",
     ),
 ];

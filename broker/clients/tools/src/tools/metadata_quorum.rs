@@ -22,8 +22,8 @@ const OPTIONS: [Opt; 10] = [
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
     flag(&["status"], "describe: a summary."),
-    flag(&["replication"], "describe: how far each node has come."),
-    flag(&["human-readable"], "describe --replication: times as distances from now."),
+    flag(&["replication"], "describe: the replication state of each node."),
+    flag(&["human-readable"], "describe --replication: show times relative to now."),
     value(&["controller-id", "i"], "number", "remove-controller: the id of the controller."),
     value(&["controller-directory-id", "d"], "id", "remove-controller: the id of its metadata directory."),
     flag(&["unregister"], "remove-controller: also unregister the controller."),
@@ -64,7 +64,7 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
         client.operation("describeMetadataQuorum", async |client| milena_client::quorum::describe(client).await).await;
     let answer = answer.map_err(End::of_class)?;
     let Some(quorum) = answer.topics.first().and_then(|topic| topic.partitions.first()) else {
-        return refuse("the answer describes no quorum");
+        return refuse("the response does not describe a quorum");
     };
     if options.has("replication") {
         let now = options.has("human-readable").then(|| jiff::Timestamp::now().as_millisecond());

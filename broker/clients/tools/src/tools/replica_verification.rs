@@ -26,11 +26,15 @@ use crate::{
 };
 
 const OPTIONS: &[Opt] = &[
-    value(&["bootstrap-server", "broker-list"], "host:port,…", "Brokers to connect to; one that answers is enough."),
+    value(
+        &["bootstrap-server", "broker-list"],
+        "host:port,…",
+        "Brokers to connect to; one reachable broker is enough.",
+    ),
     COMMAND_CONFIG,
     value(&["topics-include", "topic-white-list"], "regex", "The topics to compare; all by default."),
-    value(&["time"], "time", "Where to begin: -1 (the end, the default), -2 (the start), or milliseconds since 1970."),
-    value(&["fetch-size"], "bytes", "The most to read of a partition at once; 1048576 by default."),
+    value(&["time"], "time", "Where to start: -1 (latest, the default), -2 (earliest), or milliseconds since 1970."),
+    value(&["fetch-size"], "bytes", "The maximum bytes per partition in a fetch; 1048576 by default."),
     value(&["max-wait-ms"], "ms", "How long a broker waits for new records; 1000 by default."),
     value(&["report-interval-ms"], "ms", "How often the largest lag is printed; 30000 by default."),
 ];

@@ -28,8 +28,8 @@ const OPTIONS: &[Opt] = &[
     value(&["source-config"], "file", "Properties file for the old registry."),
 ];
 
-const UNFINISHED: &str = "The copy is unfinished. The new registry may be in IMPORT mode, which keeps clients from taking ids. \
-                          Run this command again to finish the copy and to restore the mode.";
+const UNFINISHED: &str = "The copy is unfinished. The new registry may be in IMPORT mode, in which clients cannot \
+    register new schemas. Run this command again to finish the copy and to restore the mode.";
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let options = Options::parse("This tool compares or copies schema registries.", OPTIONS, arguments)?;
@@ -40,7 +40,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     // The default of `--url` is also the usual address of the old registry.
     // Comparing a registry with itself would always succeed.
     if source.shares_address(&target) {
-        return Err(End::failed("Both registries have the same address. Name the new one with --url."));
+        return Err(End::failed("Both registries have the same address. Specify the new registry with --url."));
     }
 
     let old = Contents::read(&source, &BTreeSet::new(), shell).await.map_err(|error| failure("old", &error))?;
@@ -94,7 +94,10 @@ async fn import(target: &Registry, old: &Contents, new: &mut Contents, shell: &m
     let mut conflicts = missed.map_err(|error| failure("new", &error))?;
     conflicts.extend(copy::conflicts(old, new));
     if !conflicts.is_empty() {
-        return Err(End::failed(report("Nothing was changed, because the new registry has other schemas:", conflicts)));
+        return Err(End::failed(report(
+            "Nothing was changed, because the new registry has conflicting schemas:",
+            conflicts,
+        )));
     }
 
     let missing = old.versions.keys().filter(|place| !new.versions.contains_key(*place)).count();
@@ -120,7 +123,7 @@ async fn send(target: &Registry, steps: &[Step], shell: &mut Shell) -> Result<()
 }
 
 fn unfinished(reason: &str) -> End {
-    End::failed(format!("The new registry fails: {}\n{UNFINISHED}", printable(reason)))
+    End::failed(format!("A request to the new registry failed: {}\n{UNFINISHED}", printable(reason)))
 }
 
 fn failure(which: &str, error: &RegistryError) -> End {

@@ -48,10 +48,10 @@ const OPTIONS: &[Opt] = &[
     flag(&["export"], "reset-offsets: print the new offsets as CSV."),
     value(&["to-offset"], "offset", "Reset to this offset."),
     value(&["from-file"], "file", "Reset to the offsets in this CSV file."),
-    flag(&["to-current"], "Keep the start offsets; partitions that the group does not know get the end."),
-    value(&["to-datetime"], "YYYY-MM-DDThh:mm:ss.sss", "Reset to the first offset since this time (UTC)."),
-    flag(&["to-earliest"], "Reset to the first offset."),
-    flag(&["to-latest"], "Reset to the end."),
+    flag(&["to-current"], "Keep the start offsets; partitions that the group has no state for get the latest offset."),
+    value(&["to-datetime"], "YYYY-MM-DDThh:mm:ss.sss", "Reset to the first offset at or after this time (UTC)."),
+    flag(&["to-earliest"], "Reset to the earliest offset."),
+    flag(&["to-latest"], "Reset to the latest offset."),
 ];
 
 const KIND: GroupKind = GroupKind::Share;

@@ -46,7 +46,7 @@ const OPTIONS: &[Opt] = &[
         "describe: the state of the group. list: show states, or only groups in these states.",
     ),
     flag(&["topology"], "describe: the topology, if the broker stores a description of it."),
-    flag(&["verbose"], "describe: show more."),
+    flag(&["verbose"], "describe: show more details."),
     flag(&["dry-run"], "reset-offsets: only show the new offsets."),
     flag(&["execute"], "reset-offsets: change the offsets."),
     flag(&["export"], "reset-offsets: print the new offsets as CSV."),

@@ -16,13 +16,14 @@ use crate::{
 const OPTIONS: [Opt; 5] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
-    value(&["topic"], "name", "Verify only this topic. It may be repeated."),
+    value(&["topic"], "name", "Verify only this topic. May be repeated."),
     value(&["partition"], "index", "Verify only this partition of the topic."),
     value(
         &["prefer"],
         "broker id",
-        "Where replicas differ, the others take the records of this broker and quarantine their own. If no replica is complete, \
-         this broker gives up the records that it has lost. It needs --topic and --partition.",
+        "Where replicas differ, the other brokers copy the records of this broker and quarantine their own. If no \
+         replica is complete (free of known corruption or loss), this broker declares its missing records lost. \
+         Requires --topic and --partition.",
     ),
 ];
 
@@ -31,8 +32,9 @@ const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let purpose = "Reads every replica from its disk, compares the replicas, checks the objects of the tier, and repairs corruption. \
-                   Exits with 0 only if everything was seen and is equal. Needs Alter on the cluster.";
+    let purpose = "Reads every replica from its disk, compares the replicas, checks the objects in remote storage, \
+        and repairs corruption. Exits with 0 only if everything was verified and is equal. Requires the Alter \
+        permission on the cluster.";
     let options = Options::parse(purpose, &OPTIONS, arguments)?;
     let number = |name: &str| -> Result<Option<i32>, End> {
         let parse = |text: &str| text.parse().map_err(|_| options.usage(format!("--{name} needs a number.")));

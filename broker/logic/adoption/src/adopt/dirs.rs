@@ -25,7 +25,7 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
             strays.refuse(
                 findings,
                 "Kafka's metadata was never used, but partitions exist",
-                "Check that metadata.log.dir and the controllers are those of this cluster",
+                "Check that metadata.log.dir and the controllers belong to this cluster",
             );
             return Ok(());
         }
@@ -33,9 +33,9 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
         survey.check_contradictions(findings)?;
         check_missing(&survey, node_id, dirs, findings);
 
-        strays.warn(findings, "The metadata does not place these logs here, so they are renamed to -stray");
+        strays.warn(findings, "The metadata does not assign these logs to this node, so they are renamed to -stray");
         let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
-        unknown.warn(findings, "These directories are no partitions, and stay as they are");
+        unknown.warn(findings, "These directories are not partitions, and are left unchanged");
         let configs = [image.configs.default_broker(), image.configs.broker(node_id)];
         let reporters = configs.iter().filter_map(|configs| configs.get("metric.reporters"));
         let reporters: Names = reporters.filter(|classes| !classes.trim().is_empty()).collect();
@@ -79,13 +79,14 @@ fn check_missing(survey: &Survey<'_>, node_id: i32, dirs: &[LogDir], findings: &
 
     other_id.refuse(
         findings,
-        "These in-sync replicas have another topic id on the disk than in the metadata",
-        "Check that the metadata is this cluster's newest. If it is, start Kafka once and stop it cleanly",
+        "These in-sync replicas have a different topic id on disk than in the metadata",
+        "Check that the metadata is this cluster's newest. If it is, start Kafka once and shut it down cleanly",
     );
     lost.refuse(
         findings,
-        "These in-sync replicas are in no log dir",
-        "Check that log.dirs names all of Kafka's directories. To go on without these records, start Kafka once and stop it cleanly",
+        "These in-sync replicas are missing from the log dirs",
+        "Check that log.dirs lists all of Kafka's directories. To continue without these records, start Kafka once \
+         and shut it down cleanly",
     );
-    copied.warn(findings, "These replicas are in no log dir, and are copied from other brokers");
+    copied.warn(findings, "These replicas are missing from the log dirs, and will be copied from other brokers");
 }

@@ -38,14 +38,14 @@ fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findin
     let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
     unknown.refuse(
         findings,
-        "Kafka does not start beside directories that are no partitions",
+        "Kafka does not start while a log dir contains directories that are not partitions",
         "Move them out of the log dir",
     );
 
     if oldest_level(image, false) < KAFKA_3_6 {
         of_kind(PartitionDirKind::Stray).map(|(_, found)| found.path.display()).collect::<Names>().refuse(
             findings,
-            "Kafka before 3.6 does not start beside these directories",
+            "Kafka before 3.6 does not start while a log dir contains these directories",
             "Move them out of the log dir",
         );
     }
@@ -56,12 +56,12 @@ fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findin
         futures.filter(|(dir, found)| dir.disk().exists(&found.path.join(UNFINISHED_MOVE)).unwrap_or(true));
     unfinished.map(|(_, found)| found.path.display()).collect::<Names>().refuse(
         findings,
-        "These copies of partitions that move between log dirs are not complete",
-        "Start Milena until the moves have finished",
+        "These partitions are still being moved between log dirs",
+        "Run Milena until the moves have finished",
     );
 
     let strays: Names = survey.strays.iter().map(|(_, found)| found.path.display()).collect();
-    strays.warn(findings, "The metadata does not place these logs here, so Kafka deletes or renames them");
+    strays.warn(findings, "The metadata does not assign these logs to this node, so Kafka deletes or renames them");
 }
 
 fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {
@@ -72,8 +72,8 @@ fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {
     let missing = survey.missing().filter(|(name, partition)| partition.replicas.len() > 1 || traces.contains(name));
     missing.map(|(name, _)| name).collect::<Names>().refuse(
         findings,
-        "These in-sync replicas are in no log dir, and Kafka could elect an empty log",
-        "Start Milena until they are back, and stop it cleanly",
+        "These in-sync replicas are missing from the log dirs, and Kafka could elect an empty log",
+        "Run Milena until the replicas are restored, and shut it down cleanly",
     );
 
     let is_trusted = |found| survey.registration(found).is_some_and(|partition| survey.is_trusted(partition));
@@ -82,6 +82,6 @@ fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {
     nameless.map(|found| found.path.display()).collect::<Names>().refuse(
         findings,
         "Kafka discards these logs, because they have no readable partition.metadata",
-        "Start Milena once, which writes that file, and stop it cleanly",
+        "Start Milena once, which writes that file, and shut it down cleanly",
     );
 }

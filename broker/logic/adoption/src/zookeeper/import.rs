@@ -34,31 +34,32 @@ impl Obstacle {
         match self {
             Self::Migration => (
                 "A migration to KRaft has begun, so ZooKeeper may be out of date",
-                "Finish the migration and move in from KRaft, or roll it back and delete that znode",
+                "Finish that migration and then migrate to Milena from KRaft, or roll it back and delete that znode",
             ),
             Self::Unreadable => {
-                ("Znodes are damaged, or have an unknown format", "Repair or delete them with zookeeper-shell.sh")
+                ("Znodes are corrupt or have an unknown format", "Repair or delete them with zookeeper-shell.sh")
             }
             Self::Deletion => (
                 "Topics are marked for deletion",
-                "Run Kafka with all its brokers until they are gone, or delete their marks in /admin/delete_topics",
+                "Run Kafka with all its brokers until the topics are deleted, or delete their entries in \
+                 /admin/delete_topics",
             ),
             Self::Reassignment => (
                 "Partitions are being reassigned",
-                "Run Kafka until that has ended, or cancel it with kafka-reassign-partitions.sh",
+                "Run Kafka until the reassignment has finished, or cancel it with kafka-reassign-partitions.sh",
             ),
             Self::TopicIds => (
                 "The brokers' disks have different ids for a topic",
                 "Where the id differs from ZooKeeper's, delete the partition.metadata files of that topic",
             ),
             Self::UnknownKey => (
-                "Configurations have an unknown key or an unusable value",
+                "Configurations have an unknown key or an invalid value",
                 "Run Kafka, and remove them with kafka-configs.sh --alter --delete-config",
             ),
             Self::Password => (
                 "Broker passwords are encrypted in ZooKeeper",
-                "Write them into the brokers' files. Then run Kafka, and remove them with kafka-configs.sh --alter \
-                 --delete-config",
+                "Write them into the brokers' config files. Then run Kafka, and remove them with kafka-configs.sh \
+                 --alter --delete-config",
             ),
         }
     }

@@ -292,7 +292,7 @@ fn refuses_what_it_cannot_take_over() {
         "encrypted in ZooKeeper: listener",
     );
     check("/config/users/a", &config("SCRAM-SHA-256", "salt=hidden"), "SCRAM-SHA-256 in /config/users/a");
-    check("/config/clients/a", &config("producer_byte_rate", "0"), "unusable value");
+    check("/config/clients/a", &config("producer_byte_rate", "0"), "invalid value");
     check("/config/clients/a", &config("connection_creation_rate", "1"), "unknown key");
 
     let acl = |operation: &str| {

@@ -96,7 +96,8 @@ impl PartitionCopy {
                 self.on_bounds(ask, start..end, log_end, local, now);
             }
             (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.fail(format!(
-                "the source has lost records of its leader epoch {} that this cluster has: the logs part at offset {} or before, and the copy ends at {}",
+                "the source has lost records of its leader epoch {} that this cluster has: the logs diverge at offset \
+                 {} or before, and the copy ends at {}",
                 fetch.last_fetched_epoch,
                 shared.min(local.end - 1),
                 local.end
@@ -106,7 +107,7 @@ impl PartitionCopy {
             }
             (Answer::Refused(code), _) => self.start_over(refusal(code), now),
             (Answer::Broken(trouble), _) => self.start_over(trouble, now),
-            _ => self.start_over("the source's answer does not fit the request".to_owned(), now),
+            _ => self.start_over("the source's response does not match the request".to_owned(), now),
         }
         None
     }
@@ -126,7 +127,7 @@ impl PartitionCopy {
         let &Served { ask, fetch, end, local, .. } = served;
         let batches = batches::walk(&served.records)?;
         if batches.first().is_some_and(|first| first.end() <= fetch.offset) {
-            return Err("the source has sent earlier ones".to_owned());
+            return Err("the source returned earlier batches".to_owned());
         }
         if batches.is_empty() && end < local.end.max(self.lag.source_end().unwrap_or(0)) {
             // Either the source has lost records, or its new leader does not know the high watermark yet.
@@ -162,7 +163,8 @@ impl PartitionCopy {
         if differs {
             let last = end - 1;
             self.fail(format!(
-                "the source has other records than this cluster at the offsets {first} to {last}, and perhaps before them"
+                "the source has different records than this cluster at the offsets {first} to {last}, and perhaps \
+                 before them"
             ));
             return Ok(());
         }
@@ -199,7 +201,8 @@ impl PartitionCopy {
         if at < local.end && !local.is_empty() {
             let last = local.end - 1;
             self.fail(format!(
-                "the source has other records than this cluster at the offsets {at} to {last}: its batch goes on after them"
+                "the source has different records than this cluster at the offsets {at} to {last}: the source's batch \
+                 extends beyond them"
             ));
             return Ok(None);
         }

@@ -48,7 +48,7 @@ pub(super) fn walk(bytes: &[u8]) -> Result<Vec<Batch<'_>>, String> {
         };
         let header = batch.header();
         if !(end..MIRRORED_OFFSET_MAX).contains(&header.base_offset) || header.last_offset_delta < 0 {
-            return Err(format!("a batch has the offsets {} to {}", header.base_offset, header.last_offset()));
+            return Err(format!("a batch has the invalid offsets {} to {}", header.base_offset, header.last_offset()));
         }
         (position, end) = (position + batch.size(), batch.end());
         found.push(batch);
@@ -166,7 +166,7 @@ impl<'a> Batch<'a> {
         for record in self.records(&mut plain)? {
             (first, count) = (first.min(record?.offset), count + 1);
         }
-        if first < 0 { Err(format!("a message has the offset {first}")) } else { Ok((first, count)) }
+        if first < 0 { Err(format!("a message has the invalid offset {first}")) } else { Ok((first, count)) }
     }
 
     fn records<'b>(&self, plain: &'b mut Vec<u8>) -> Result<Records<'b>, String>

@@ -78,13 +78,13 @@ impl PartitionCopy {
                 self.enter(Phase::Closed(end));
             }
             Ok(None) => self.start_over("a transaction is open".to_owned(), now),
-            Err(error) => self.rest(format!("this broker cannot end the copy: {error}"), now),
+            Err(error) => self.rest(format!("this broker cannot stop mirroring the partition: {error}"), now),
         }
     }
 
     /// Notes why the log start could not follow.
     pub fn on_start_refused(&mut self, error: &str) {
-        self.trouble = Some(format!("this broker cannot follow the source's log start: {error}"));
+        self.trouble = Some(format!("this broker cannot follow the source's log start offset: {error}"));
     }
 
     /// Whether the caller should list the open transactions again.
@@ -224,8 +224,9 @@ impl PartitionCopy {
         let age_ms = self.lag.reached().map(|reached| now.wall_ms.saturating_sub(reached.at_ms).max(1));
         let threat = self.threat(local, now).map(|(behind_ms, retention_ms)| {
             format!(
-                "the copy is {behind_ms} ms behind, and a gap fails it after {retention_ms} ms: let it catch up; a higher \
-                 delete.retention.ms at the source counts only after that"
+                "the copy is {behind_ms} ms behind, and fails if it reaches a compaction gap while more than \
+                 {retention_ms} ms behind: let it catch up; a higher delete.retention.ms at the source takes effect \
+                 only after that"
             )
         });
         let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).collect();

@@ -190,9 +190,7 @@ impl Routing {
         if is_older && !self.is_certain() {
             self.raise_doubt(Listing::Found(route), now_ms);
             let epoch = route.leader_epoch;
-            return Verdict::Unclear(format!(
-                "the source names the leader epoch {epoch}, and has named {newest} before"
-            ));
+            return Verdict::Unclear(format!("the source reports leader epoch {epoch}, but reported {newest} earlier"));
         }
 
         if self.topic_id.is_nil() {
@@ -217,5 +215,5 @@ impl Routing {
 pub(super) fn refusal(code: i16) -> String {
     let is_denied = code == ResponseError::TopicAuthorizationFailed.code();
     let cure = if is_denied { ": the mirror's user needs Read and Describe on the topic" } else { "" };
-    format!("the source answers {}{cure}", errors::name(code))
+    format!("the source returned {}{cure}", errors::name(code))
 }

@@ -246,7 +246,7 @@ impl Wanted {
             match starts.get(&key).copied().zip(ends.get(&key).copied()) {
                 Some((Ok(start), Ok(end))) => Answer::Bounds { start, end, log_end },
                 Some((Err(code), _) | (_, Err(code))) => Answer::Refused(code),
-                None => Answer::Broken("the source's answer to ListOffsets lacks the partition".to_owned()),
+                None => Answer::Broken("the source's ListOffsets response does not contain the partition".to_owned()),
             }
         };
         wanted.iter().map(answer).collect()

@@ -51,7 +51,7 @@ pub fn compare_acls(
     };
     let mut findings = Vec::new();
     for acl in wanted.iter().filter(|acl| !here.acls.contains(*acl) && single_topic(acl).is_none_or(&is_selected)) {
-        findings.push(Finding::Different(format!("this cluster lacks {}", text(acl))));
+        findings.push(Finding::Different(format!("this cluster is missing {}", text(acl))));
     }
     for acl in here.acls.iter().copied().filter(|acl| !wanted.contains(*acl)) {
         if single_topic(acl).is_some_and(|topic| here.mirrored.contains(topic) && is_selected(topic)) {
@@ -116,7 +116,7 @@ mod tests {
         };
         let (source, settings) = ([acl(Permission::Allow), acl(Permission::Deny)], Settings::default());
         let mut here = Here { mirrored: BTreeSet::from(["t"]), ..Here::default() };
-        let missing = "this cluster lacks ALLOW WRITE on TOPIC t (LITERAL) for User:* from *".to_owned();
+        let missing = "this cluster is missing ALLOW WRITE on TOPIC t (LITERAL) for User:* from *".to_owned();
         assert_eq!(compare_acls(&source, &here, &settings, |_| true), [Finding::Different(missing)]);
         assert!(compare_acls(&source, &here, &settings, |_| false).is_empty());
 

@@ -31,7 +31,7 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
         let headers = [("MIRROR", 0), ("TOPICS", 0), ("SOURCE-CLUSTER-ID", 0), ("BOOTSTRAP-SERVERS", 0)];
         session.say(columns(&headers, mirrors.iter().map(row).map(cells)).lines().map(str::to_owned));
     } else if mirrors.is_empty() {
-        session.say(["There is no mirror.".to_owned()]);
+        session.say(["There are no mirrors.".to_owned()]);
     } else {
         session.say(mirrors.iter().map(lines).collect::<Vec<_>>().join(&String::new()));
     }
@@ -81,7 +81,7 @@ fn lines(mirror: &Mirror) -> Vec<String> {
         table(&mirror.topics),
         problems(mirror),
         not_seen(mirror),
-        section("Late writes at the source, which are not here:", late),
+        section("Late writes at the source, which were not copied:", late),
         section("Groups:", groups.into_iter().map(group)),
         section("Users without a SCRAM credential here:", mirror.missing_users.iter().cloned()),
     ] {
@@ -188,7 +188,7 @@ pub(super) fn problems(mirror: &Mirror) -> Vec<String> {
         [subject] => format!("{subject}: {message}"),
         [subject, others @ ..] => format!("{subject} and {} more: {message}", others.len()),
     });
-    [section("Failed topics:", failed), section("Troubles:", troubles)].concat()
+    [section("Failed topics:", failed), section("Errors:", troubles)].concat()
 }
 
 /// What the mirror has not seen. A reason appears once for each subject, with the first thing that it concerns.
@@ -201,13 +201,13 @@ pub(super) fn not_seen(mirror: &Mirror) -> Vec<String> {
         1 => first.to_string(),
         _ => format!("{first} (and {} more)", count - 1),
     };
-    section("Not seen, so they may differ:", alike.into_values().map(line))
+    section("Unverified, so these may differ from the source:", alike.into_values().map(line))
 }
 
 pub(super) fn group(group: &Group) -> String {
     let kind = if group.is_share_group { " (share group)" } else { "" };
     let state = match group.offsets() {
-        Comparison::Equal => format!("has the source's offsets of {} s ago", seconds(group.age_ms)),
+        Comparison::Equal => format!("has the source's offsets as of {} s ago", seconds(group.age_ms)),
         Comparison::Different(text) | Comparison::NotSeen(text) => text,
     };
     format!("{}{kind} {state}", group.name)

@@ -58,7 +58,7 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     let topics = doomed(&mirror);
     if topics.is_empty() {
         session.say(problems(&mirror));
-        return Err(refusal("No failed topic matches. --recover takes only failed and diverged topics."));
+        return Err(refusal("No failed topic matches. --recover applies only to failed and diverged topics."));
     }
 
     let logs = read_logs(&mut session.client, &topics).await;
@@ -69,7 +69,8 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     let is_tiered = |topic: &&Doomed| topic.was_own && tiered.iter().any(|(it, _)| it.topic == topic.name);
     if let Some(topic) = topics.iter().find(is_tiered).filter(|_| !options.has("force")) {
         return Err(refusal(format!(
-            "Nothing is deleted: the tier of {} may have the last copies of records. Save them with a consumer, then add --force.",
+            "Nothing was deleted: remote storage may contain the only copies of records of {}. Save them with a \
+             consumer, then add --force.",
             topic.name
         )));
     }
@@ -77,14 +78,14 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
         session.say(["Delete them? (y/n)".to_owned()]);
         let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
         if !["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()) {
-            return Err(refusal("Nothing is deleted. --yes deletes without asking."));
+            return Err(refusal("Nothing was deleted. Add --yes to skip the confirmation."));
         }
     }
 
     Box::pin(close_diverged(session, &topics)).await?;
     let latest = read_logs(&mut session.client, &topics).await;
     if !options.has("force") && !only_tiered(&latest).is_subset(&tiered) {
-        return Err(refusal("More records are only in the tier by now. Nothing is deleted; run --recover again."));
+        return Err(refusal("More records are now only in remote storage. Nothing was deleted; run --recover again."));
     }
     // The request names each topic, so that one that fails meanwhile stays.
     for some in topics.chunks(TOPICS_PER_REQUEST) {
@@ -94,9 +95,10 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     }
     session.say([format!("Deleted the copy of {}.", counted(topics.len(), "topic"))]);
     if mirror.sets_aside && logs.values().any(|log| log.local_start < log.offsets.end) {
-        session
-            .say(["The logs lie aside. On the brokers named above, \"milena storage aside\" lists and exports them."
-                .to_owned()]);
+        session.say([
+            "The logs are quarantined. On the brokers listed above, \"milena storage aside\" lists and exports them."
+                .to_owned(),
+        ]);
     }
     Box::pin(check_result(session, &topics)).await
 }
@@ -151,33 +153,44 @@ fn only_tiered(logs: &Logs) -> BTreeSet<(&TopicPartition, i64)> {
 
 /// What becomes of each partition. No line is left out.
 fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
-    let mut lines = vec!["This deletes these topics here, with their configs and group offsets:".to_owned()];
+    let mut lines =
+        vec!["This deletes the following topics on this cluster, with their configs and group offsets:".to_owned()];
     for topic in topics {
         lines.push(format!("  {} has {}", topic.name, topic.reason));
         for partition in partitions(topic) {
             let fate = match logs.get(&partition) {
-                None => "no leader names its offsets; each broker sets aside what its disk has".to_owned(),
+                None => "no leader reports its offsets; each broker quarantines the records on its disk".to_owned(),
                 Some(log) if log.offsets.is_empty() => "no records".to_owned(),
                 Some(log) => fate(log),
             };
             lines.push(format!("    {partition}: {fate}"));
         }
     }
-    lines
-        .push("The mirror then copies what the source has. That needs room beside the logs that lie aside.".to_owned());
+    lines.push(
+        "The mirror then copies the topics from the source again. This needs disk space in addition to the \
+         quarantined logs."
+            .to_owned(),
+    );
     if !only_tiered(logs).is_empty() {
         lines.push(
-            "Records that are only in the tier are LOST, unless the source has them. Read them with a consumer first."
+            "Records that are only in remote storage are LOST, unless the source has them. Read them with a consumer \
+             first."
                 .to_owned(),
         );
     }
     if !sets_aside {
         lines.push(
-            "A broker of an earlier release runs here. It DELETES its logs instead. Upgrade it first.".to_owned(),
+            "A broker in this cluster runs an earlier release. It DELETES its logs instead of quarantining them. \
+             Upgrade it first."
+                .to_owned(),
         );
     }
     if topics.iter().any(|topic| topic.was_own) {
-        lines.push("The ALLOWs and the fence of a diverged topic go too, unless the source has them.".to_owned());
+        lines.push(
+            "The ALLOW ACLs of a diverged topic, and the DENY ACL that blocks its producers, are also deleted, unless \
+             the source has them."
+                .to_owned(),
+        );
     }
     if let Some(topic) = topics.iter().find(|topic| !topic.has_diverged) {
         let pattern = regex::escape(&topic.name);
@@ -190,13 +203,13 @@ fn fate(Log { leader, offsets, local_start }: &Log) -> String {
     let (mut parts, kept) = (Vec::new(), offsets.start.max(*local_start)..offsets.end);
     if offsets.start < kept.start {
         parts.push(format!(
-            "the offsets {} to {} are only in the tier, and are deleted",
+            "the offsets {} to {} are only in remote storage, and are deleted",
             offsets.start,
             kept.start - 1
         ));
     }
     if !kept.is_empty() {
-        parts.push(format!("the offsets {} to {} go aside on broker {leader}", kept.start, kept.end - 1));
+        parts.push(format!("the offsets {} to {} are quarantined on broker {leader}", kept.start, kept.end - 1));
     }
     parts.join("; ")
 }
@@ -214,8 +227,8 @@ async fn offsets_of_groups(client: &mut Client, topics: &[Doomed]) -> Result<Vec
         }
     }
     if !lines.is_empty() {
-        let title =
-            "These groups get the source's offsets instead. One that has none there begins by its auto.offset.reset:";
+        let title = "These groups get the source's offsets instead. A group without offsets at the source uses its \
+            auto.offset.reset:";
         lines.insert(0, title.to_owned());
     }
     Ok(lines)
@@ -235,7 +248,8 @@ async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<
         let Some(waiting) = topics.iter().find(|topic| !ready.contains(&*topic.name)) else { return Ok(()) };
         if Instant::now() >= give_up {
             return Err(refusal(format!(
-                "Not every partition of {} has a leader that reports it as FAILED. Nothing is deleted; run --recover again.",
+                "Not every partition of {} has a leader that reports it as FAILED. Nothing was deleted; run --recover \
+                 again.",
                 waiting.name
             )));
         }
@@ -258,9 +272,11 @@ async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<()
         .collect();
     if !refused.is_empty() {
         session.say(problems(&mirror));
-        return Err(refusal(format!("{} could not begin.", counted(refused.len(), "topic"))));
+        return Err(refusal(format!("Could not start to mirror {}.", counted(refused.len(), "topic"))));
     }
-    session.say(missing.iter().map(|name| format!("{name} is not mirrored now. It begins when the source lists it.")));
+    session.say(
+        missing.iter().map(|name| format!("{name} is not mirrored now. Mirroring starts when the source lists it.")),
+    );
     session.say(failure);
     Ok(())
 }
@@ -284,10 +300,11 @@ mod tests {
         let lines = plan(&[topic], &logs, true);
         let expected = [
             "  t has failed: why",
-            "    t-0: the offsets 3 to 9 go aside on broker 2",
-            "    t-1: no leader names its offsets; each broker sets aside what its disk has",
+            "    t-0: the offsets 3 to 9 are quarantined on broker 2",
+            "    t-1: no leader reports its offsets; each broker quarantines the records on its disk",
             "    t-2: no records",
-            "    t-3: the offsets 0 to 5 are only in the tier, and are deleted; the offsets 6 to 8 go aside on broker 2",
+            "    t-3: the offsets 0 to 5 are only in remote storage, and are deleted; the offsets 6 to 8 are \
+             quarantined on broker 2",
         ];
         assert_eq!(lines[1..6], expected);
         assert!(lines[7].contains("LOST"), "{lines:?}");

@@ -72,7 +72,7 @@ impl Session<'_> {
             // This fails if the broker cannot have any.
             self.ask(&Request::DescribeClusterMirrors { mirror: name.clone() }).await?;
             if let Some(name) = name {
-                return Err(refusal(format!("There is no mirror {name}.")));
+                return Err(refusal(format!("The mirror {name} does not exist.")));
             }
         }
         Ok(mirrors)

@@ -124,8 +124,8 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
             && topics.iter().all(|it| it.state != State::Stopping)
         {
             return Err(refusal(
-                "The cut-over has not begun. Correct the cause above, and run --stop again. \
-                 If the source is gone for good, add --force.",
+                "The cutover has not started. Fix the cause above, and run --stop again. If the source is permanently \
+                 lost, add --force.",
             ));
         }
     };
@@ -135,7 +135,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     while !waiting.refresh(session, &[]).await? {
         if Instant::now() >= give_up {
             return Err(refusal(
-                "The last group offsets could not be copied. Run --stop again before more groups move.",
+                "The last group offsets could not be copied. Run --stop again before you move more groups.",
             ));
         }
     }
@@ -168,8 +168,10 @@ fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
     if fences.is_empty() {
         return vec![format!("Stopped {how}. Producers can write here now.")];
     }
-    let title =
-        format!("Stopped {how}, but this cluster denies Write to User:*. If that is an old fence, remove it here:");
+    let title = format!(
+        "Stopped {how}, but this cluster denies Write to User:*. If that ACL is left over from an earlier cutover, \
+         remove it here:"
+    );
     let command = |resource| {
         format!("kafka-acls.sh --bootstrap-server HERE --remove --deny-principal 'User:*' --operation Write {resource}")
     };
@@ -180,7 +182,10 @@ fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
 fn with_way_out(mut lines: Vec<String>, topics: &[Topic]) -> Vec<String> {
     let mut reported = rows(topics).filter(is_copied).filter_map(|(_, partition)| partition.progress.as_ref());
     if reported.any(|it| it.lag_records.is_none() && (it.source_end.is_some() || it.trouble.is_some())) {
-        lines.push("If the source is gone for good, run --stop --force. That loses what is not copied yet.".to_owned());
+        lines.push(
+            "If the source is permanently lost, run --stop --force. Records that are not yet copied are then lost."
+                .to_owned(),
+        );
     }
     lines
 }
@@ -189,11 +194,11 @@ fn given_up(reason: &str, topics: &[Topic]) -> Error {
     let stopping = topics.iter().filter(|topic| topic.state == State::Stopping && !topic.is_ending).count();
     let others = match stopping {
         0 => String::new(),
-        _ => format!(" Still STOPPING: {}; --resume undoes that.", counted(stopping, "topic")),
+        _ => format!(" Still STOPPING: {}; use --resume to return to mirroring.", counted(stopping, "topic")),
     };
     let reason = reason.trim_end_matches('.');
     refusal(format!(
-        "The cut-over cannot go on. {reason}. Run --stop again after the cure, or for other topics.{others}"
+        "The cutover cannot continue. {reason}. Fix the cause and run --stop again, or run it for other topics.{others}"
     ))
 }
 
@@ -208,7 +213,7 @@ fn warnings(source: &str, topics: &[Topic]) -> Vec<String> {
         open.iter().take(FENCED_TOPICS_MAX).map(|it| format!("--topic {}", quoted(&it.name))).collect();
     let (source, topics) = (quoted(source), topics.join(" "));
     let mut lines = vec![
-        "Only an ACL keeps producers from writing to the source. The mirror does not copy this one:".to_owned(),
+        "Only an ACL prevents producers from writing to the source. The mirror does not copy this ACL:".to_owned(),
         format!(
             "  kafka-acls.sh --bootstrap-server {source} --add --deny-principal 'User:*' --operation Write {topics}"
         ),
@@ -218,14 +223,16 @@ fn warnings(source: &str, topics: &[Topic]) -> Vec<String> {
     }
     if let Some(topic) = open.iter().find(|topic| topic.has_schemas) {
         lines.push(format!(
-            "{} has the schemas. No registry may write to it at the source any more, or one id gets two schemas.",
+            "{} stores the schemas. Stop every registry that writes to it at the source, or two schemas can get the \
+             same id.",
             topic.name
         ));
     }
     lines.extend(
         [
-            "With allow.everyone.if.no.acl.found, a topic's first ACL also locks out its readers and this mirror. Allow them first.",
-            "After the first write here, there is no way back to a hosted Kafka with equal offsets.",
+            "With allow.everyone.if.no.acl.found, a topic's first ACL also locks out its consumers and this mirror. \
+             Add ALLOW ACLs for them first.",
+            "After the first write here, failback to a hosted Kafka with identical offsets is not possible.",
         ]
         .map(str::to_owned),
     );
@@ -266,11 +273,12 @@ fn risks(mirror: &Mirror) -> Vec<String> {
     let failed =
         failed.map(|topic| format!("{}: {}", topic.name, topic.reason.as_deref().unwrap_or("the reason is unknown")));
     let mut lines =
-        section("These topics are FAILED, and open with records that may differ from the source's:", failed);
+        section("These topics are FAILED, and become writable with records that may differ from the source's:", failed);
     lines.extend(doubts(mirror));
     if let Some(topic) = mirror.topics.iter().find(|topic| topic.has_schemas && topic.state != State::Stopped) {
         lines.push(format!(
-            "{} may lack the last schemas of copied records. Milena's registry skips ids for them; another one gives them out again.",
+            "{} may be missing the latest schemas of copied records. Milena's registry skips ids for these schemas; \
+             other registries reuse their ids.",
             topic.name
         ));
     }
@@ -290,7 +298,7 @@ fn last_lag(topics: &[Topic]) -> Vec<String> {
             }
             Some((lag, progress)) => {
                 let time = progress.lag_ms.map(|it| format!(" and {} s", seconds(it))).unwrap_or_default();
-                format!("{lag} records{time} at the source's last answer; whether it has more by now is unknown")
+                format!("{lag} records{time} at the source's last response; the source may have more records now")
             }
         };
         lines.push(format!("{}-{}: {text}", topic.name, partition.index));
@@ -323,7 +331,7 @@ impl Aborted {
                 (Some(aborted), _) => ("Aborted", aborted),
                 (None, _) if !is_copied(&(topic, partition)) => continue,
                 (None, Some(progress)) => {
-                    ("Open before the cut-over, and probably aborted", &progress.open_transactions)
+                    ("Open before the cutover, and probably aborted", &progress.open_transactions)
                 }
                 (None, None) => {
                     lines.push(format!("It is unknown whether transactions were aborted in {name}."));
@@ -338,7 +346,7 @@ impl Aborted {
             lines.push("No transaction was aborted.".to_owned());
         }
         lines.push(
-            "Partitions end at different moments, so a committed transaction may have survived only in part."
+            "Partitions stopped at different times, so a committed transaction may have been copied only in part."
                 .to_owned(),
         );
         lines

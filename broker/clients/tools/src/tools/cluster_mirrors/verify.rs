@@ -76,8 +76,9 @@ pub(super) async fn run(session: &mut Session<'_>, config: Option<BTreeMap<Strin
 /// A client of the mirror's source.
 async fn connect(mirror: &Mirror, config: Option<BTreeMap<String, String>>) -> Result<Client, Error> {
     let config = config.or_else(|| without_secrets(mirror));
-    let config = config
-        .ok_or_else(|| refusal("Brokers do not show this mirror's secrets. Add --mirror-config with its file."))?;
+    let config = config.ok_or_else(|| {
+        refusal("Brokers do not show this mirror's secrets. Add --mirror-config with the mirror's config file.")
+    })?;
     let servers = addresses(config.get("bootstrap.servers").map_or("", String::as_str))?;
     let warn = |line: &str| _ = writeln!(std::io::stderr(), "WARN {}", printable(line));
     let mut source = Client::new(Settings::read(&config)?, servers, Servers::Brokers, warn);
@@ -126,7 +127,7 @@ fn select<'a>(
         }
         let id = topic.source_topic_id.as_deref().and_then(kafka_uuid::decode).filter(|id| !id.is_nil());
         match at_source.get(&topic.name) {
-            None => add(Finding::NotSeen("the source lacks it, or hides it from this user".to_owned())),
+            None => add(Finding::NotSeen("the source does not have it, or hides it from this user".to_owned())),
             Some(Err(error)) => add(Finding::NotSeen(format!("the source does not describe it: {error}"))),
             Some(Ok(found)) if id.is_some_and(|id| id != found.id) => {
                 add(Finding::Different("the source has deleted it and created it again".to_owned()));
@@ -156,7 +157,7 @@ fn not_compared<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) ->
     if !lacking.is_empty() {
         let more = if lacking.len() > NAMES_MAX { " and others" } else { "" };
         let names = lacking[..lacking.len().min(NAMES_MAX)].join(", ");
-        let text = format!("not mirrored, or not yet: {names}{more}");
+        let text = format!("not mirrored, or not mirrored yet: {names}{more}");
         notes.push((format!("{} of the source", counted(lacking.len(), "topic")), Finding::Note(text)));
     }
 
@@ -201,8 +202,8 @@ async fn plan(
                 planned.push(Job { bounds: Bounds { source, copy }, ..job });
                 continue;
             }
-            (Err(error), _) => format!("the source does not name its offsets: {error}"),
-            (_, Err(error)) => format!("this cluster does not name its offsets: {error}"),
+            (Err(error), _) => format!("the source does not report its offsets: {error}"),
+            (_, Err(error)) => format!("this cluster does not report its offsets: {error}"),
         };
         comparison.findings.push((job.partition.to_string(), Finding::NotSeen(text)));
     }
@@ -223,7 +224,7 @@ pub(super) async fn log_ranges(
             ranges.push(match (starts.remove(partition), ends.remove(partition)) {
                 (Some(Ok(start)), Some(Ok(end))) if 0 <= start && start <= end => Ok(start..end),
                 (Some(Err(error)), _) | (_, Some(Err(error))) => Err(error),
-                _ => Err(refusal("the answer is incomplete")),
+                _ => Err(refusal("the response is incomplete")),
             });
         }
     }
@@ -240,8 +241,10 @@ async fn catch_up(session: &mut Session<'_>, jobs: &mut [Job]) -> Result<(), Err
             return Ok(());
         }
         if !has_said {
-            session
-                .say([format!("Waiting for the copy to reach the source in {}.", counted(behind.len(), "partition"))]);
+            session.say([format!(
+                "Waiting for the copy to catch up with the source in {}.",
+                counted(behind.len(), "partition")
+            )]);
             has_said = true;
         }
 
@@ -282,7 +285,7 @@ async fn compare(session: &mut Session<'_>, source: &Client, jobs: &[Job], findi
 
     if next.get() < jobs.len() {
         let subject = counted(jobs.len() - next.get(), "more partition");
-        all.borrow_mut().push((subject, Finding::NotSeen("a cluster does not answer".to_owned())));
+        all.borrow_mut().push((subject, Finding::NotSeen("a cluster does not respond".to_owned())));
     }
     offsets.get()
 }
@@ -304,8 +307,11 @@ fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
         (0, _) => Err(refusal("Not everything could be compared.")),
         (count, _) => Err(refusal(format!("Found {}.", counted(count, "difference")))),
     };
-    let equal =
-        if hidden.is_empty() { "The copy equals the source." } else { "What the source shows is equal in the copy." };
+    let equal = if hidden.is_empty() {
+        "The copy equals the source."
+    } else {
+        "The copy equals the source in everything that the source shows."
+    };
     let equal = verdict.iter().map(|()| equal.to_owned()).collect();
     ([section("Notes:", notes), differences, unknown, hidden, equal].concat(), verdict)
 }
@@ -326,7 +332,7 @@ mod tests {
         let mirror = Mirror { topics: vec![Topic { name: "a".to_owned(), ..Topic::default() }], ..Mirror::default() };
         assert!(not_compared(&mirror, ["a", "__consumer_offsets"].into_iter()).is_empty());
         let (lines, _) = report(not_compared(&mirror, ["a", "b"].into_iter()));
-        assert_eq!(lines[1], "  1 topic of the source: not mirrored, or not yet: b");
+        assert_eq!(lines[1], "  1 topic of the source: not mirrored, or not mirrored yet: b");
     }
 
     #[test]

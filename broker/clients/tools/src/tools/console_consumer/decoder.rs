@@ -164,7 +164,7 @@ mod tests {
 
         let registry = decoder.registry.clone().unwrap();
         let reason = decoder.decode(&registry, &Lookup::new(SchemaId::Id(1), "t", false), b"").unwrap_err();
-        assert_eq!((reason.as_str(), decoder.wait), ("the registry does not answer in time", WAIT_IN_OUTAGE));
+        assert_eq!((reason.as_str(), decoder.wait), ("the registry did not respond in time", WAIT_IN_OUTAGE));
     }
 
     #[test]

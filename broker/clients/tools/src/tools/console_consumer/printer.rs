@@ -21,21 +21,21 @@ use crate::{
 
 /// The options of both console consumers.
 pub(crate) const OPTIONS: &[Opt] = &[
-    value(&["max-messages"], "number", "End after so many records."),
-    value(&["timeout-ms"], "ms", "End when no record arrives for so long."),
+    value(&["max-messages"], "number", "Exit after this number of records."),
+    value(&["timeout-ms"], "ms", "Exit if no record arrives within this time."),
     value(&["formatter"], "class", "One of Kafka's own formatters."),
     value(
         &["formatter-property"],
         "key=value",
-        "How records are printed: print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key, \
-         print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
+        "How records are printed: print.timestamp, print.partition, print.offset, print.delivery, print.headers, \
+         print.key, print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
          value.deserializer, headers.deserializer. With schema.registry.url, Avro, Protobuf and JSON Schema are \
-         printed as JSON. guess.formats=true prints what the bytes show without a registry.",
+         printed as JSON. guess.formats=true guesses the format from the bytes, without a registry.",
     ),
     value(&["formatter-config"], "file", "Properties file with the keys of --formatter-property."),
     value(&["key-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for keys."),
     value(&["value-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for values."),
-    flag(&["enable-systest-events"], "Print shutdown_complete at the end."),
+    flag(&["enable-systest-events"], "Print shutdown_complete on exit."),
     value(&["property"], "key=value", "Deprecated: use --formatter-property."),
     value(&["consumer-property"], "key=value", "Deprecated: use --command-property."),
 ];

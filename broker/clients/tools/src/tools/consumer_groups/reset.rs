@@ -22,7 +22,8 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
     reset::check_places(options, &PLACES)?;
     if !options.has("execute") && !options.has("dry-run") {
         shell.complain(
-            "WARN: No action will be performed as the --execute option is missing. Add --dry-run to say that this is meant.",
+            "WARN: No action will be performed as the --execute option is missing. Add --dry-run to confirm that you \
+             want a dry run.",
         );
     }
 

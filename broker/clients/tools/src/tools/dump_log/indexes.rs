@@ -109,10 +109,10 @@ impl Dump<'_> {
 
     fn check_sanity(&mut self, length: usize, entry_bytes: usize, last_relative_offset: u32) -> Result<(), End> {
         if i32::try_from(last_relative_offset).is_err() {
-            return Err(self.corrupt("its last offset lies before its base offset"));
+            return Err(self.corrupt("its last offset is lower than its base offset"));
         }
         if !length.is_multiple_of(entry_bytes) {
-            return Err(self.corrupt(&format!("its {length} bytes are no multiple of {entry_bytes}")));
+            return Err(self.corrupt(&format!("its {length} bytes are not a multiple of {entry_bytes}")));
         }
         self.shell.say(format_args!("{} passed sanity check.", self.path.display()));
         Ok(())

@@ -252,7 +252,7 @@ fn about(path: &str, error: RegistryError) -> RegistryError {
 }
 
 fn malformed(path: &str) -> RegistryError {
-    RegistryError { status: None, error_code: None, message: format!("GET {path}: the answer is malformed") }
+    RegistryError { status: None, error_code: None, message: format!("GET {path}: the response is malformed") }
 }
 
 fn within(amount: usize, limit: usize) -> Result<(), RegistryError> {

@@ -35,7 +35,7 @@ pub(super) fn conflicts(old: &Contents, new: &Contents) -> Vec<String> {
         let problem = match old.versions.get(place) {
             Some(there) if there.id != here.id => format!("it has the id {}, not {}", here.id, there.id),
             Some(there) if here.is_deleted && !there.is_deleted => "it is deleted only in the new registry".to_owned(),
-            None if is_taken() => format!("its id {} names another schema in the old registry", here.id),
+            None if is_taken() => format!("its id {} belongs to a different schema in the old registry", here.id),
             _ => return None,
         };
         Some(line(place, &problem))

@@ -20,7 +20,7 @@ pub(super) fn differences(old: &Contents, new: &Contents) -> Vec<String> {
     let mut lines = Vec::new();
     for (place, there) in &old.versions {
         let Some(here) = new.versions.get(place) else {
-            lines.push(line(place, "the new registry lacks it"));
+            lines.push(line(place, "it is missing from the new registry"));
             continue;
         };
         if there.id != here.id {
@@ -118,7 +118,7 @@ fn judge(
         ));
     }
     (by_id.get("schema") != here.body.get("schema"))
-        .then(|| format!("the id {} names another schema in the new registry", there.id))
+        .then(|| format!("the id {} belongs to a different schema in the new registry", there.id))
 }
 
 /// A line about a version.
@@ -151,7 +151,7 @@ mod tests {
             "a, version 1: the id is 1 in the old registry, and 5 in the new one",
             "a, version 2: it is deleted only in the old registry",
             r#"b, version 1: references is [{"subject":"a","version":1}] in the old registry, and absent in the new one"#,
-            "c, version 1: the new registry lacks it",
+            "c, version 1: it is missing from the new registry",
             "a: the config is {} in the old registry, and absent in the new one",
             "b: the mode is READWRITE in the old registry, and IMPORT in the new one",
         ];

@@ -46,9 +46,9 @@ fn other_records_at_our_last_offsets_fail_the_copy_also_after_an_election_here()
         world.source.push(replacement);
         world.source.push(other(30, 40, 4));
         world.source.delete_up_to(5);
-        world.check_fails("other records");
+        world.check_fails("different records");
         world.elect_here();
-        world.check_fails("other records");
+        world.check_fails("different records");
     }
 }
 
@@ -57,12 +57,12 @@ fn the_epoch_shows_a_divergence_that_compaction_has_hidden_also_after_a_resume()
     let mut world = World::caught_up();
     world.elect_there(10);
     world.source.push(other(25, 30, 4));
-    world.check_fails("part at offset 10");
+    world.check_fails("diverge at offset 10");
 
     world.set(MirrorState::Failed);
     world.set(MirrorState::Mirroring);
     assert_eq!(world.copy.failure(), None);
-    world.check_fails("part at offset 10");
+    world.check_fails("diverge at offset 10");
 }
 
 /// The manual names this limit.
@@ -76,7 +76,7 @@ fn only_a_leader_that_knows_the_epoch_finds_a_divergence_in_removed_batches() {
         world.source.delete_up_to(20);
         world
     };
-    diverged().check_fails("part at offset 10");
+    diverged().check_fails("diverge at offset 10");
 
     let mut world = diverged();
     world.elect_here();
@@ -188,7 +188,7 @@ fn the_remaining_records_of_a_compacted_batch_are_compared() {
         if are_same {
             world.check_copies_up_to(30);
         } else {
-            world.check_fails("other records");
+            world.check_fails("different records");
         }
     }
 }
@@ -219,7 +219,7 @@ fn a_topic_joins_only_with_the_sources_end_and_batch() {
     let parted = Finding::Reached(Reached { offset: 20, at_ms: START_MS - 500 }, Some(DAY_MS));
     assert!(world.findings.ends_with(&[parted, Finding::Joined]), "{:?}", world.findings);
 
-    joining(Log::of([other(10, 20, 0)])).check_fails("other records");
+    joining(Log::of([other(10, 20, 0)])).check_fails("different records");
     joining(Log::of([batch(10, 20, 0), batch(20, 22, 0)])).check_fails("only this cluster has the offsets 20 to 21");
     joining(Log::of([batch(0, 10, 0)])).check_fails("only the source has the offsets 10 to 19");
 }

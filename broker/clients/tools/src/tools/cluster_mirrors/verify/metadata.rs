@@ -84,7 +84,7 @@ impl<'a> Comparison<'a> {
             let mut sources = describe_configs(self.source, some).await?;
             let mut copies = describe_configs(self.copy, some).await?;
             for topic in some {
-                let missing = || Err(refusal("the answer lacks the topic"));
+                let missing = || Err(refusal("the response does not contain the topic"));
                 let (source, copy) = (
                     sources.remove(&topic.name).unwrap_or_else(missing),
                     copies.remove(&topic.name).unwrap_or_else(missing),
@@ -99,8 +99,10 @@ impl<'a> Comparison<'a> {
                         &self.settings,
                         topic.state,
                     ),
-                    (Err(error), _) => vec![Finding::NotSeen(format!("its configs at the source: {error}"))],
-                    (_, Err(error)) => vec![Finding::NotSeen(format!("its configs here: {error}"))],
+                    (Err(error), _) => {
+                        vec![Finding::NotSeen(format!("cannot read its configs at the source: {error}"))]
+                    }
+                    (_, Err(error)) => vec![Finding::NotSeen(format!("cannot read its configs here: {error}"))],
                 };
                 self.add(&topic.name, findings);
             }

@@ -195,12 +195,12 @@ impl Sides {
         Ok(keys.difference().map(|(offset, difference)| {
             let what = match difference {
                 Difference::Changed => "the records differ",
-                Difference::Missing => "the copy lacks the last value of a key",
-                Difference::Revived => "the copy has a value that the source lacks or has deleted",
+                Difference::Missing => "the copy is missing the last value of a key",
+                Difference::Revived => "the copy has a value that the source does not have or has deleted",
             };
             if stop.is_some() && is_tail_compacted && difference != Difference::Changed {
                 Finding::NotSeen(format!(
-                    "at offset {offset} {what}, but a tombstone from after the cut-over may have expired"
+                    "at offset {offset} {what}, but a tombstone from after the cutover may have expired"
                 ))
             } else {
                 Finding::Different(format!("the first difference is at offset {offset}: {what}"))

@@ -128,7 +128,10 @@ impl Side {
 
     async fn pause(&self, offset: i64, give_up: Instant) -> Result<(), Error> {
         if Instant::now() >= give_up {
-            return Err(Error::local("KafkaException", format!("{} sends nothing from offset {offset} on", self.name)));
+            return Err(Error::local(
+                "KafkaException",
+                format!("{} returns no records from offset {offset} on", self.name),
+            ));
         }
         sleep(Duration::from_millis(100)).await;
         Ok(())
