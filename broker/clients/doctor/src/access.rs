@@ -149,7 +149,11 @@ fn judge_topic(seen: &mut Observations, principal: &str, topic: &str, access: To
     let (kind, denied, missing): (_, _, &[&str]) = match access {
         TopicAccess::Missing => {
             let create = tool("topics", format_args!("--create --topic {}", word(topic)));
-            return seen.add(&kinds::TOPIC_UNKNOWN, format!("Metadata has no topic {topic}"), [create]);
+            return seen.add(
+                &kinds::TOPIC_UNKNOWN,
+                format!("topic {topic} is not in the cluster's metadata"),
+                [create],
+            );
         }
         TopicAccess::Hidden => (&kinds::TOPIC_DENIED, "Describe, Read and Write are", &["Read", "Write"]),
         TopicAccess::Operations(allowed) => match allowed & (READ | WRITE) {

@@ -18,9 +18,8 @@ pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 
 /// Finds out why a client cannot connect, and what is wrong with a cluster
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "It changes nothing. Exit codes: 0 no error, 1 errors, 2 no connection, 3 a check could not run."
-)]
+#[command(after_help = "The doctor changes nothing.\n\
+        Exit codes: 0 no errors, 1 errors found, 2 no connection, 3 a check could not run.")]
 pub struct Arguments {
     /// The addresses that the client uses
     #[arg(long, default_value = "localhost:9092", value_name = "host:port,…")]
@@ -34,11 +33,11 @@ pub struct Arguments {
     /// Also check that the client may use this group; may be given several times
     #[arg(long)]
     pub(crate) group: Vec<String>,
-    /// Warn if less of a disk is free
+    /// Warn if a disk has less than this percentage of free space
     #[arg(long, value_name = "percent", default_value_t = crate::cluster::FREE_DISK_PERCENT)]
     #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
     pub(crate) min_free_disk: u8,
-    /// How long to watch a group that seems to stand still
+    /// How long to watch a group that seems to make no progress
     #[arg(long, value_name = "seconds", default_value_t = 12)]
     pub(crate) watch: u16,
     /// Print the report as JSON

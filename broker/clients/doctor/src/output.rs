@@ -14,7 +14,7 @@ pub(crate) fn text(diagnosis: &Diagnosis) -> String {
     lines.push(format!("Checked: {}", list(&report.checked)));
     if let Some((partition, time)) = report.verified.iter().min_by_key(|(_, time)| **time) {
         lines.push(format!(
-            "Verified partitions: {}; the longest ago was {partition} at {time:.0}",
+            "Verified partitions: {}; least recently verified: {partition} at {time:.0}",
             report.verified.len()
         ));
     }
@@ -107,7 +107,7 @@ mod tests {
     fn text_shows_every_part_and_escapes_control_characters() {
         let expected = r"WARNING: Topics accept writes with only one replica in sync [min-isr-one]
   - größe\n\u{1b}[2J\u{202e}
-  Consequence: A record that was acknowledged with acks=all can be lost with one disk.
+  Consequence: A record that was acknowledged with acks=all can be lost if one disk fails.
   Cure: Set min.insync.replicas to 2.
     milena 'a'
 

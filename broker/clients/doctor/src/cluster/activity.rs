@@ -12,7 +12,7 @@ use crate::{
     report::{Finding, Observations, Report, list, tool, word},
 };
 
-const ONLY_MILENA: &str = "only Milena reports them";
+const ONLY_MILENA: &str = "only Milena brokers report this";
 const HOUR_MS: i64 = 3_600_000;
 /// How long before its expiry a certificate is reported. Issuers renew a short-lived one in the last third of its life, so it gets a quarter.
 const EXPIRY_NOTICE_MS: i64 = 30 * 24 * HOUR_MS;
@@ -53,11 +53,11 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
             seen.add(&kinds::LOG_DIR_HANGING, format!("{log_dir} on broker {id}"), []);
         }
         if activity.refuses_reads {
-            seen.add(&kinds::READS_REFUSED, format!("broker {id} has refused a read in the last five minutes"), []);
+            seen.add(&kinds::READS_REFUSED, format!("broker {id} has rejected a read in the last five minutes"), []);
         }
         for (topic, index) in &activity.without_log_dir {
             let options = format!("--election-type unclean --topic {} --partition {index}", word(topic));
-            let evidence = format!("broker {id} does not find the log dir of {topic}-{index}");
+            let evidence = format!("broker {id} cannot find the log dir of {topic}-{index}");
             seen.add(&kinds::LOG_DIR_MISSING, evidence, [tool("leader-election", options)]);
         }
         for (topic, index, awaited) in &activity.waiting {
@@ -90,7 +90,11 @@ fn judge_aside(brokers: &[(i32, Activity)]) -> Vec<Finding> {
                 size(i64::try_from(*bytes).unwrap_or(i64::MAX))
             };
             let items = if *count == 1 { "item" } else { "items" };
-            seen.add(&kinds::RECORDS_ASIDE, format!("{log_dir} on broker {id} has {count} {items} with {size}"), []);
+            seen.add(
+                &kinds::RECORDS_ASIDE,
+                format!("{log_dir} on broker {id} has {count} quarantined {items} ({size})"),
+                [],
+            );
         }
     }
     seen.findings()
@@ -141,11 +145,14 @@ fn evidence(broker: i32, refusal: &Refusal, age_ms: i64) -> String {
     let names = [&peer.host, &peer.principal, &peer.client_id, &peer.software];
     let client = list(names.into_iter().filter(|name| !name.is_empty()));
 
-    let times = if *count == 1 { String::new() } else { format!(" {count} times, last") };
+    let times = if *count == 1 { String::new() } else { format!(" {count} times, most recently") };
     let seconds = age_ms.max(0) / 1_000;
     let resource = denied.as_ref().filter(|denied| !denied.name.is_empty()).map(|denied| format!(" ({})", denied.name));
     let resource = resource.unwrap_or_default();
-    format!("broker {broker} refused {client} on {}{times} {seconds} s ago: {reason}{resource}", peer.listener)
+    format!(
+        "broker {broker} rejected {client} on listener {}{times} {seconds} s ago: {reason}{resource}",
+        peer.listener
+    )
 }
 
 #[cfg(test)]
@@ -181,8 +188,10 @@ mod tests {
         };
 
         let findings = judge_refusals(&[(1, broker(0, 1)), (2, broker(1_000, 7)), (3, broker(HOUR_MS, 1))]);
-        let expected =
-            ["broker 3 refused ::1 on OUT 0 s ago: no", "broker 2 refused ::1 on OUT 7 times, last 3599 s ago: no"];
+        let expected = [
+            "broker 3 rejected ::1 on listener OUT 0 s ago: no",
+            "broker 2 rejected ::1 on listener OUT 7 times, most recently 3599 s ago: no",
+        ];
         assert_eq!(findings[0].evidence, expected);
     }
 }

@@ -73,7 +73,7 @@ impl Application {
             let largest = keys.filter_map(|key| Some((number(self.text(key))?, key))).max();
             let limits = largest.zip(number(configs.of_topic(topic, BATCH_MAX)));
             if let Some(((size, key), limit)) = limits.filter(|((size, _), limit)| size > limit) {
-                let evidence = format!("the client has {key}={size}, and {topic} has {BATCH_MAX}={limit}");
+                let evidence = format!("the client has {key}={size}, but topic {topic} has {BATCH_MAX}={limit}");
                 seen.add(
                     &kinds::BATCHES_TOO_LARGE,
                     evidence,
@@ -105,7 +105,7 @@ impl Application {
                 continue;
             };
             if applies && if limit_key == SESSION_MIN { own < limit } else { own > limit } {
-                seen.add(kind, format!("the client has {key}={own}, and the brokers have {limit_key}={limit}"), []);
+                seen.add(kind, format!("the client has {key}={own}, but the brokers have {limit_key}={limit}"), []);
             }
         }
     }

@@ -187,14 +187,14 @@ fn judge_broker(seen: &mut Observations, layout: &Layout, id: i32, configs: &Con
     let brokers = layout.broker_count();
     for (topic, key, kind) in ON_DEMAND.into_iter().filter(|(topic, ..)| !layout.topics.contains_key(*topic)) {
         if let Some(factor) = number(configs, key).filter(|factor| *factor > brokers) {
-            seen.add(kind, format!("broker {id} has {key}={factor}; brokers for {topic}: {brokers}"), []);
+            seen.add(kind, format!("broker {id} has {key}={factor}; brokers available for {topic}: {brokers}"), []);
         }
     }
 
     if let Some(factor) = number(configs, DEFAULT_FACTOR).filter(|factor| *factor > brokers) {
         seen.add(
             &kinds::TOPICS_IMPOSSIBLE,
-            format!("broker {id} has {DEFAULT_FACTOR}={factor}; brokers: {brokers}"),
+            format!("broker {id} has {DEFAULT_FACTOR}={factor}; brokers available: {brokers}"),
             [],
         );
     }
@@ -228,14 +228,14 @@ fn judge_min_isr(seen: &mut Observations, name: &str, topic: &Topic, min_isr: us
         // Brokers never demand more replicas than a partition has.
         if partition.in_sync_replicas.len() < min_isr.min(partition.replicas.len()) {
             let in_sync = list(&partition.in_sync_replicas);
-            let evidence = format!("{} is in sync on {in_sync}, and has {MIN_ISR}={min_isr}", partition.name);
+            let evidence = format!("{} has ISR [{in_sync}] and {MIN_ISR}={min_isr}", partition.name);
             let command = tool("topics", "--describe --under-min-isr-partitions");
             seen.add(&kinds::PARTITIONS_UNDER_MIN_ISR, evidence, [command]);
         }
     }
 
     let factor = topic.replication_factor();
-    let evidence = format!("{name} has {factor} replicas, and {MIN_ISR}={min_isr}");
+    let evidence = format!("topic {name} has {factor} replicas and {MIN_ISR}={min_isr}");
     let set = |value: usize| alter(name, &format!("--add-config {MIN_ISR}={value}"));
     match (factor, min_isr) {
         (3.., 1) => seen.add(&kinds::MIN_ISR_ONE, evidence, [set(2)]),

@@ -31,7 +31,7 @@ const CONSENT: &str = "errors.deadletterqueue.group.enable=true";
 pub(super) const BROKER_KEYS: &[&str] = &[PREFIX, AUTO_CREATE];
 
 /// A gap that does not change the exit code, because most groups name no topic.
-const MAY_NAME: &str = "may name a dead-letter topic";
+const MAY_NAME: &str = "may have a dead-letter topic";
 const INVALID_TOPIC: i16 = 17;
 
 /// An obstacle, and a sentence about the topic.
@@ -96,7 +96,7 @@ fn cause_of<'a>(
     }
     let is_off = |value: &str| value.trim().eq_ignore_ascii_case("false");
     match enable {
-        Ok(value) => Ok(is_off(value).then(|| (Obstacle::NotEnabled, format!("it lacks {CONSENT}")))),
+        Ok(value) => Ok(is_off(value).then(|| (Obstacle::NotEnabled, format!("it does not have {CONSENT}")))),
         Err(error) if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => {
             Ok(auto_create.is_some_and(is_off).then(|| (Obstacle::Missing, "it does not exist".to_owned())))
         }
@@ -110,14 +110,16 @@ pub(super) fn judge(brokers: &[(i32, Activity)], unfit: &[Unfit]) -> Vec<Finding
     let reported = || brokers.iter().flat_map(|(_, activity)| &activity.blocked_letters);
     for BlockedLetters { group, topic, partition, dead_letter_topic, count, obstacle, reason } in reported() {
         let (kind, command) = remedy(*obstacle, group, dead_letter_topic);
-        let evidence =
-            format!("group {group} has {count} in {topic}-{partition} waiting for {dead_letter_topic}: {reason}");
+        let evidence = format!(
+            "group {group} has {count} record(s) in {topic}-{partition} waiting to be written to {dead_letter_topic}: \
+             {reason}"
+        );
         seen.add(kind, evidence, [command]);
     }
     for Unfit { group, topic, cause: (obstacle, reason) } in unfit {
         if !reported().any(|blocked| blocked.group == *group && blocked.obstacle == *obstacle) {
             let (kind, command) = remedy(*obstacle, group, topic);
-            seen.add(kind, format!("group {group} names {topic}: {reason}"), [command]);
+            seen.add(kind, format!("group {group} uses the dead-letter topic {topic}: {reason}"), [command]);
         }
     }
     seen.findings()
@@ -202,7 +204,7 @@ mod tests {
         let blocked_letters = vec![BlockedLetters { group: "a".to_owned(), obstacle, ..Default::default() }];
         let findings = judge(&[(1, Activity { blocked_letters, ..Activity::default() })], &unfit);
         assert_eq!(findings.len(), 1);
-        assert_eq!(findings[0].evidence[1..], ["group b names dlq.x: no"]);
+        assert_eq!(findings[0].evidence[1..], ["group b uses the dead-letter topic dlq.x: no"]);
         assert_eq!(judge(&[], &unfit)[0].evidence.len(), 2);
     }
 }

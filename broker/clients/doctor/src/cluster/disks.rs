@@ -79,7 +79,7 @@ fn judge(
     let (own, used) = (sizes.fold(0, i64::saturating_add), total.saturating_sub(free));
     let largest = largest_topic(log_dir);
     let hint = largest.map(|(topic, bytes)| format!("; the largest topic is {topic} with {}", size(bytes)));
-    let hint = format!("{}; all topics take {}", hint.unwrap_or_default(), size(own));
+    let hint = format!("{}; all topics together use {}", hint.unwrap_or_default(), size(own));
     // A lower retention deletes records, and does not help if other files fill the disk.
     // A mirrored topic has only its local retention.
     let has_retention = |topic: &str| tiered.contains(topic) || !mirrored.contains(topic);

@@ -40,8 +40,11 @@ pub(super) async fn examine(
     let mut seen = Observations::default();
     for id in &application.groups {
         if let Some(home) = home_of(layout, id).filter(|home| !home.is_online) {
-            let evidence =
-                format!("group {id} is kept in {}, which has replicas on {}", home.name, list(&home.replicas));
+            let evidence = format!(
+                "group {id} is stored in {}, which has replicas on brokers {}",
+                home.name,
+                list(&home.replicas)
+            );
             seen.add(&kinds::COORDINATOR_OFFLINE, evidence, []);
             continue;
         }
@@ -80,7 +83,7 @@ fn home_of<'a>(layout: &'a Layout, group: &str) -> Option<&'a Partition> {
 
 /// Judges a group that has no offset in a topic with records.
 fn judge_start(seen: &mut Observations, application: &Application, configs: &Known, group: &str, topic: &str) {
-    let without = format!("group {group} has no offset in {topic}");
+    let without = format!("group {group} has no committed offset in topic {topic}");
     let reset = application.text("auto.offset.reset").unwrap_or("latest");
     if ["latest", "largest", "end"].contains(&reset) {
         let options =
@@ -95,7 +98,7 @@ fn judge_start(seen: &mut Observations, application: &Application, configs: &Kno
         times.filter(|(minutes, ms)| expires && (*ms < 0 || minutes.saturating_mul(60_000) < *ms))
     {
         let evidence =
-            format!("{without}; the brokers have {OFFSETS_RETENTION}={minutes}, and the topic {RETENTION}={ms}");
+            format!("{without}; the brokers have {OFFSETS_RETENTION}={minutes}, and the topic has {RETENTION}={ms}");
         seen.add(&kinds::OFFSETS_EXPIRE_FIRST, evidence, []);
     }
 }
@@ -108,7 +111,7 @@ fn judge_members(seen: &mut Observations, application: &Application, group: &Gro
 
     let own = application.text("partition.assignment.strategy").and_then(assignors);
     if let Some(own) = own.filter(|own| group.epochs.is_none() && !own.contains(&assignor.as_str())) {
-        seen.add(&kinds::ASSIGNOR_DIFFERS, format!("group {id} uses {assignor}, and the client has {}", list(own)), []);
+        seen.add(&kinds::ASSIGNOR_DIFFERS, format!("group {id} uses {assignor}, but the client has {}", list(own)), []);
     }
 
     let subscriptions: BTreeSet<BTreeSet<&String>> = members.iter().map(|it| it.topics.iter().collect()).collect();
@@ -119,7 +122,8 @@ fn judge_members(seen: &mut Observations, application: &Application, group: &Gro
     let busy: Vec<_> = members.iter().filter(|member| !member.partitions.is_empty()).collect();
     if !busy.is_empty() && busy.len() < members.len() {
         let owners = list(busy.iter().map(|member| format!("{} at {}", member.client_id, member.host)));
-        let evidence = format!("group {id} has {} members, and its partitions belong to {owners}", members.len());
+        let evidence =
+            format!("group {id} has {} members, but its partitions are assigned only to {owners}", members.len());
         seen.add(&kinds::MEMBERS_IDLE, evidence, []);
     }
 }

@@ -74,7 +74,7 @@ pub(super) async fn examine(
             seen.append(filling);
             break;
         }
-        (scope.on_step)("Measuring how the disks fill");
+        (scope.on_step)("Measuring how fast the disks fill up");
     }
 
     let expires = |topic: &str| limit(configs, topic, RETENTION).is_some();
@@ -82,7 +82,9 @@ pub(super) async fn examine(
     let times = layout.served().filter(|it| expires(&it.topic)).map(|it| (it.clone(), later)).collect();
     for (partition, offset) in client.offsets(&times).await? {
         if let Ok(offset @ 0..) = offset {
-            let evidence = format!("the record at offset {offset} of {partition} is more than two hours ahead");
+            let evidence = format!(
+                "the record at offset {offset} of {partition} has a timestamp more than two hours in the future"
+            );
             seen.add(&kinds::TIMESTAMP_IN_FUTURE, evidence, []);
         }
     }
@@ -113,7 +115,8 @@ fn judge_limits(seen: &mut Observations, configs: &Known, broker: i32, log_dir: 
         if let Some(bytes) =
             limit(configs, topic, RETENTION_BYTES).filter(|it| it.saturating_mul(count) > log_dir.total_bytes)
         {
-            let disk = format!("{} on broker {broker}, whose disk has {}", log_dir.log_dir, size(log_dir.total_bytes));
+            let disk =
+                format!("{} on broker {broker}, whose disk size is {}", log_dir.log_dir, size(log_dir.total_bytes));
             let evidence = format!("topic {topic} may keep {} in each of {count} replicas in {disk}", size(bytes));
             seen.add(&kinds::RETENTION_EXCEEDS_DISK, evidence, []);
         }
@@ -161,7 +164,7 @@ fn judge_growth(
     if let Some((topic, growth)) = largest {
         let (place, rate) = (format!("{} on broker {broker}", log_dir.log_dir), size(growth.after(60.0) as i64));
         let evidence = format!(
-            "{place} has {} free, for less than {hours} h; topic {topic} grows most, by {rate} a minute",
+            "{place} has {} free, enough for less than {hours} h; topic {topic} grows fastest, by {rate} per minute",
             size(free)
         );
         seen.add(&kinds::DISK_FILLING, evidence, []);

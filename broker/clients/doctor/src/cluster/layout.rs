@@ -115,7 +115,7 @@ impl Layout {
 
     /// Fails if an unfenced broker does not answer.
     pub(super) fn require_all_brokers(&self) -> Result<(), Error> {
-        let silent = |id| Err(Error::local("DisconnectException", format!("broker {id} does not answer")));
+        let silent = |id| Err(Error::local("DisconnectException", format!("broker {id} does not respond")));
         self.silent.first().or(self.unlisted.first()).map_or(Ok(()), silent)
     }
 }

@@ -67,12 +67,12 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
 
     match topic.state {
         State::Failed => {
-            let reason = topic.reason.as_deref().unwrap_or("no reason is known");
+            let reason = topic.reason.as_deref().unwrap_or("the reason is unknown");
             seen.add(&kinds::MIRROR_FAILED, format!("{place}: {reason}"), command("--resume"));
         }
         State::Stopping => {
             let (count, ending) = (topic.unstopped().count(), if topic.is_ending { " and ending" } else { "" });
-            let evidence = format!("{place} is STOPPING{ending}; partitions that refuse producers: {count}");
+            let evidence = format!("{place} is STOPPING{ending}; partitions that reject producers: {count}");
             seen.add(&kinds::MIRROR_STOPPING, evidence, command("--stop"));
         }
         State::Paused => seen.add(&kinds::MIRROR_PAUSED, place.clone(), command("--verify")),

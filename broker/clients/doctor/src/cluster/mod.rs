@@ -78,7 +78,7 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
     }
 
     let fenced = within(SHORT, client.describe_cluster(true)).await.map(|answer| layout.note_fenced(&answer));
-    let gaps = fenced.err().map(|error| format!("fenced brokers without replicas are unknown: {error}"));
+    let gaps = fenced.err().map(|error| format!("cannot list fenced brokers that have no replicas: {error}"));
     report.add("brokers", partitions::judge_brokers(&layout), gaps.into_iter().collect());
 
     report.add_outcome("quorum", quorum::examine(client, &layout).await);
@@ -92,7 +92,7 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
             layout.note_reassignments(&ongoing);
             Vec::new()
         }
-        Err(reason) => vec![format!("reassignments are unknown, so no throttle counts as forgotten: {reason}")],
+        Err(reason) => vec![format!("cannot list reassignments, so leftover throttles are not checked: {reason}")],
     };
     report.add("partitions", partitions::judge(&layout), gaps);
 
@@ -118,7 +118,7 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
 
 /// Limits the time of a request: the client's own timeouts may be long, and some of its functions retry.
 async fn within<T>(limit: Duration, asked: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let late = |_| Err(Error::local("TimeoutException", format!("no answer within {} seconds", limit.as_secs())));
+    let late = |_| Err(Error::local("TimeoutException", format!("no response within {} seconds", limit.as_secs())));
     match timeout(limit, asked).await.unwrap_or_else(late) {
         // Apache Kafka's own message prints the whole request.
         Err(error) if error.is(CLUSTER_AUTHORIZATION_FAILED) => Err(Error::new(CLUSTER_AUTHORIZATION_FAILED, None)),
@@ -133,10 +133,11 @@ async fn ask_brokers<T>(
     mut ask: impl AsyncFnMut(&mut Client, i32) -> Result<T, Error>,
 ) -> (Vec<(i32, T)>, Vec<String>) {
     let mut answers = Vec::new();
-    let mut gaps: Vec<_> = layout.unlisted.iter().map(|id| format!("broker {id} lacks this listener")).collect();
+    let mut gaps: Vec<_> =
+        layout.unlisted.iter().map(|id| format!("broker {id} does not have this client's listener")).collect();
     for id in layout.nodes.keys().copied() {
         if layout.silent.contains(&id) {
-            gaps.push(format!("broker {id} does not answer"));
+            gaps.push(format!("broker {id} does not respond"));
             continue;
         }
         match within(SHORT, ask(client, id)).await {

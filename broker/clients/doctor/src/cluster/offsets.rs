@@ -97,7 +97,7 @@ fn judge(seen: &mut Observations, kind: GroupKind, group: &str, committed: &Posi
             _ => continue,
         };
 
-        let evidence = format!("group {group} is at {} in {partition}, which {bound}", position.offset);
+        let evidence = format!("group {group} has committed offset {} in {partition}, which {bound}", position.offset);
         let (name, option) =
             if kind == GroupKind::Streams { ("streams-groups", "input-topic") } else { ("consumer-groups", "topic") };
         let scope = format!("--group {} --{option} {}:{}", word(group), word(&partition.topic), partition.partition);

@@ -14,7 +14,11 @@ pub(super) fn judge_brokers(layout: &Layout) -> Vec<Finding> {
 
     let mut seen = Observations::default();
     for id in &layout.unlisted {
-        seen.add(&kinds::LISTENER_MISSING, format!("broker {id} has replicas in sync, and no address in Metadata"), []);
+        seen.add(
+            &kinds::LISTENER_MISSING,
+            format!("broker {id} has in-sync replicas, but no address in the Metadata response"),
+            [],
+        );
     }
     for id in absent.chain(layout.fenced.keys()).collect::<BTreeSet<_>>() {
         let state = if layout.fenced.contains_key(id) { "is fenced" } else { "is missing from Metadata" };
@@ -36,10 +40,10 @@ fn judge_leaders(seen: &mut Observations, layout: &Layout) {
     for partition in layout.partitions() {
         let behind: Vec<_> = partition.replicas.iter().filter(|id| !partition.in_sync_replicas.contains(id)).collect();
         if !partition.is_online {
-            let evidence = format!("{} has replicas on {}", partition.name, list(&partition.replicas));
+            let evidence = format!("{} has replicas [{}]", partition.name, list(&partition.replicas));
             seen.add(&kinds::PARTITIONS_OFFLINE, evidence, [tool("topics", "--describe --unavailable-partitions")]);
         } else if !behind.is_empty() {
-            let evidence = format!("{} is behind on {}", partition.name, list(behind));
+            let evidence = format!("{} has out-of-sync replicas [{}]", partition.name, list(behind));
             let command = tool("topics", "--describe --under-replicated-partitions");
             seen.add(&kinds::PARTITIONS_UNDER_REPLICATED, evidence, [command]);
         }
@@ -55,7 +59,7 @@ fn judge_factors(seen: &mut Observations, layout: &Layout) {
             (2, true) => (&kinds::INTERNAL_TOPIC_TWO_REPLICAS, "2 replicas"),
             _ => continue,
         };
-        let evidence = format!("{name} has {replicas}, and there are {brokers} brokers");
+        let evidence = format!("topic {name} has {replicas}, and the cluster has {brokers} brokers");
         seen.add(kind, evidence, [replicate(name, brokers.min(3))]);
     }
 }
@@ -67,7 +71,8 @@ fn judge_racks(seen: &mut Observations, layout: &Layout) {
     for partition in layout.partitions().filter(|partition| count > 1 && partition.replicas.len() > 1) {
         let used: BTreeSet<_> = partition.replicas.iter().map(|id| racks.get(id).copied().flatten()).collect();
         if let (1, Some(Some(rack))) = (used.len(), used.first()) {
-            let evidence = format!("{} is on {}, all in rack {rack}", partition.name, list(&partition.replicas));
+            let evidence =
+                format!("{} has replicas [{}], all in rack {rack}", partition.name, list(&partition.replicas));
             seen.add(&kinds::REPLICAS_IN_ONE_RACK, evidence, [tool("rebalance", "")]);
         }
     }

@@ -169,7 +169,7 @@ async fn watch(client: &mut Client, suspects: &mut Vec<Suspect<'_>>, scope: &Sco
         suspects.retain(|suspect| !suspect.waiting.is_empty());
         let left = end.saturating_duration_since(Instant::now());
         let Some(first) = suspects.first().filter(|_| !left.is_zero()) else { return Ok(()) };
-        (scope.on_step)(&format!("Watching group {} for {} s more", first.group.id.escape_debug(), left.as_secs()));
+        (scope.on_step)(&format!("Watching group {}, {} s left", first.group.id.escape_debug(), left.as_secs()));
         sleep(LOOK_EVERY).await;
 
         for Suspect { group, waiting, share_lag } in &mut *suspects {
@@ -214,11 +214,12 @@ async fn judge(client: &mut Client, seen: &mut Observations, group: &Committer, 
 fn evidence(Committer { id, state, .. }: &Committer, waiting: &Waiting, now: i64) -> String {
     let Waiting { partition, committed, end, owner, unread } = waiting;
     let place = committed.map_or_else(
-        || format!("has no offset in {partition}"),
-        |offset| format!("stands at offset {offset} of {partition} with a lag of {}", end - offset),
+        || format!("has no committed offset in {partition}"),
+        |offset| format!("is at offset {offset} of {partition} with a lag of {}", end - offset),
     );
-    let owner =
-        owner.as_ref().map_or_else(|| format!("the group is {state}"), |(_, words)| format!("{words} reads it"));
+    let owner = owner
+        .as_ref()
+        .map_or_else(|| format!("the group is {state}"), |(_, words)| format!("the partition is assigned to {words}"));
     format!("group {id} {place}, and the next record is {} s old; {owner}", (now - unread.timestamp) / 1_000)
 }
 
@@ -228,7 +229,7 @@ fn judge_expulsions(seen: &mut Observations, brokers: &[(i32, Activity)]) {
         for GroupPast { group, expulsions, expelled_ms, expelled_client, .. } in &activity.groups {
             let age_ms = activity.now_ms.saturating_sub(*expelled_ms);
             if *expulsions > 1 && age_ms < RECENT_MS {
-                let last = format!("last {expelled_client} {} s ago", age_ms.max(0) / 1_000);
+                let last = format!("most recently {expelled_client} {} s ago", age_ms.max(0) / 1_000);
                 seen.add(
                     &kinds::MEMBERS_EXPELLED,
                     format!("group {group} has lost a member {expulsions} times, {last}"),

@@ -23,7 +23,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout) -> Result<Vec<
         }
         // A broker of Apache Kafka holds the request until it finds a leader.
         Err(error) if is_about_the_leader(&error) && client_is_served(client).await => {
-            let evidence = format!("the broker answers Metadata, and DescribeQuorum fails: {error}");
+            let evidence = format!("the broker responds to Metadata, but DescribeQuorum fails: {error}");
             seen.add(&kinds::QUORUM_LOST, evidence, []);
         }
         Err(error) => return Err(error),
@@ -51,7 +51,7 @@ fn judge(seen: &mut Observations, quorum: &PartitionData, brokers: usize) {
     // The leader's own timestamp is its current time. Only an answer from the leader contains it.
     let leader = voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
     let Some(now) = leader.map(|leader| leader.last_fetch_timestamp).filter(|now| *now >= 0) else {
-        return seen.add(&kinds::QUORUM_LOST, format!("no leader answers; the voters are {ids}"), []);
+        return seen.add(&kinds::QUORUM_LOST, format!("no quorum leader responds; the voters are {ids}"), []);
     };
 
     let silence = |voter: &ReplicaState| match voter.last_fetch_timestamp {

@@ -65,7 +65,7 @@ pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
             if count >= REPAIRS_OF_A_BAD_DISK {
                 seen.add(
                     &kinds::DISK_NEEDS_REPAIRS,
-                    format!("{log_dir} on broker {id} has had {count} repairs in 30 days"),
+                    format!("{log_dir} on broker {id} has needed {count} repairs in 30 days"),
                     [],
                 );
             }

@@ -17,7 +17,7 @@ pub(super) fn examine(brokers: &[(i32, Activity)], mut gaps: Vec<String>, report
             if let Some((other, store)) = with_store {
                 seen.add(
                     &kinds::STORE_NOT_CONFIGURED,
-                    format!("broker {id} has none, and broker {other} has {store}"),
+                    format!("broker {id} has no remote storage, but broker {other} uses {store}"),
                     [],
                 );
             }
@@ -29,7 +29,7 @@ pub(super) fn examine(brokers: &[(i32, Activity)], mut gaps: Vec<String>, report
                 format_args!("--alter --entity-type brokers --entity-default --delete-config {REMOVAL_PAUSED_KEY}");
             seen.add(
                 &kinds::STORE_REMOVAL_PAUSED,
-                format!("broker {id} removes nothing from {store}"),
+                format!("broker {id} does not delete objects from {store}"),
                 [tool("configs", options)],
             );
         }
@@ -37,7 +37,7 @@ pub(super) fn examine(brokers: &[(i32, Activity)], mut gaps: Vec<String>, report
         let kind = match tiering.state {
             StoreState::Ok => continue,
             StoreState::Unknown => {
-                gaps.push(format!("broker {id} waits for the first answer of {store}"));
+                gaps.push(format!("broker {id} is waiting for the first response from {store}"));
                 continue;
             }
             StoreState::Denied => &kinds::STORE_DENIED,
@@ -46,7 +46,7 @@ pub(super) fn examine(brokers: &[(i32, Activity)], mut gaps: Vec<String>, report
             StoreState::Failed => &kinds::STORE_FAILING,
         };
         let seconds = activity.now_ms.saturating_sub(tiering.since_ms).max(0) / 1_000;
-        seen.add(kind, format!("broker {id} has failed to use {store} for {seconds} s: {}", tiering.error), []);
+        seen.add(kind, format!("broker {id} has been unable to use {store} for {seconds} s: {}", tiering.error), []);
     }
     report.add("store", seen.findings(), gaps);
 }
@@ -78,7 +78,7 @@ mod tests {
         ] {
             let findings = report(state, false).findings;
             assert_eq!(ids(&findings), [id]);
-            assert_eq!(findings[0].evidence, ["broker 2 has failed to use s3://logs for 7 s: no"]);
+            assert_eq!(findings[0].evidence, ["broker 2 has been unable to use s3://logs for 7 s: no"]);
         }
         assert_eq!(ids(&report(StoreState::Ok, true).findings), ["store-removal-paused"]);
     }
@@ -95,7 +95,7 @@ mod tests {
             );
             report.findings.into_iter().flat_map(|finding| finding.evidence).collect::<Vec<_>>()
         };
-        assert_eq!(evidence(Some(tiering)), ["broker 1 has none, and broker 2 has /shared"]);
+        assert_eq!(evidence(Some(tiering)), ["broker 1 has no remote storage, but broker 2 uses /shared"]);
         assert!(evidence(None).is_empty());
     }
 

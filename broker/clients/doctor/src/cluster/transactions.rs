@@ -34,7 +34,7 @@ fn judge(hanging: &[(TopicPartition, ProducerState)], now: i64) -> Vec<Finding> 
     for (partition, producer) in hanging {
         let (id, start) = (producer.producer_id.0, producer.current_txn_start_offset);
         let minutes = now.saturating_sub(producer.last_timestamp) / MINUTE_MS;
-        let evidence = format!("{partition} from offset {start}, by producer {id}, idle for {minutes} minutes");
+        let evidence = format!("{partition}: open since offset {start}, producer {id}, idle for {minutes} minutes");
 
         let place = format!("--topic {} --partition {}", word(&partition.topic), partition.partition);
         let abort = tool("transactions", format_args!("abort {place} --start-offset {start}"));

@@ -4,52 +4,53 @@ use super::{Error, Kind, Note, Warning};
 
 kinds! {
     MIRROR_FAILED "mirror-failed" Error {
-        title: "A mirrored topic has failed",
-        consequence: "Nothing more is copied into it. The copy keeps its records, and refuses producers.",
-        cure: "If the cause has passed, resume the topic. Otherwise --stop --force keeps the copy and makes it \
-            writable, and --recover sets it aside and copies the topic again.",
+        title: "Mirroring of a topic has failed",
+        consequence: "No more records are copied. The topic keeps its records in this cluster, and rejects producers.",
+        cure: "If the cause is fixed, resume the topic. Otherwise run milena cluster-mirrors with --stop --force to \
+            keep the copy and make it writable, or with --recover to quarantine the copy and mirror the topic again.",
     }
     MIRROR_LATE_RECORDS "mirror-late-records" Error {
-        title: "The source has records beyond the cut-over",
-        consequence: "Consumers of this cluster never get these records.",
-        cure: "Find the producer that still writes to the source, and move it here. Send the late records again if \
-            they matter. Deleting the mirror ends this check.",
+        title: "The source cluster received records after the cutover",
+        consequence: "Consumers of this cluster will never receive these records.",
+        cure: "Find the producer that still writes to the source cluster, and point it at this cluster. Send the late \
+            records again if you need them. This check stops when you delete the mirror.",
     }
     MIRROR_TROUBLE "mirror-trouble" Warning {
-        title: "A mirror cannot copy everything",
-        consequence: "Records, configs, ACLs or group offsets here may be older than those of the source.",
-        cure: "Correct the cause in the evidence. The mirror keeps trying. If the source is gone after the cut-over, \
-            delete the mirror.",
+        title: "A mirror gets errors while it copies from the source cluster",
+        consequence: "Records, configs, ACLs or group offsets in this cluster may be out of date.",
+        cure: "Correct the cause shown above. The mirror keeps retrying. If the source cluster was removed after the \
+            cutover, delete the mirror.",
     }
     MIRROR_LAG_UNKNOWN "mirror-lag-unknown" Warning {
         title: "The lag of a mirrored topic is unknown",
-        consequence: "The copy may lack any number of records, or be any time behind. A cut-over waits.",
-        cure: "Check that the partitions have leaders in both clusters, and that the brokers here reach those of the \
-            source. A new topic is unknown until the source has answered. After a restart, the time is unknown \
-            while the copy catches up.",
+        consequence: "The copy may be far behind the source cluster. A cutover waits until the lag is known.",
+        cure: "Check that the partitions have leaders in both clusters, and that this cluster's brokers can reach the \
+            source brokers. The lag of a new topic is unknown until the source responds. After a restart, the lag in \
+            seconds is unknown while the copy catches up.",
     }
     MIRROR_BEHIND "mirror-behind" Warning {
         title: "A mirrored topic is more than a minute behind",
-        consequence: "A loss of the source loses these records. The topic fails if the source's retention removes \
-            them first.",
-        cure: "Wait if this is the first copy. Otherwise raise mirror.replication.throttled.rate, \
-            mirror.num.replica.fetchers, or the quota of the mirror's user at the source.",
+        consequence: "If the source cluster is lost, the records that are not copied yet are lost too. Mirroring fails \
+            if retention deletes them at the source first.",
+        cure: "Wait if this is the initial copy. Otherwise raise mirror.replication.throttled.rate, \
+            mirror.num.replica.fetchers, or the quota of the mirror's user in the source cluster.",
     }
     MIRROR_STOPPING "mirror-stopping" Warning {
-        title: "A cut-over has begun, and has not ended",
-        consequence: "Producers of these topics are told to try again. They fail after their delivery.timeout.ms.",
-        cure: "If no --stop is running, run it again: it says what it waits for. Until the cut-over is ending, \
-            --resume undoes it.",
+        title: "A cutover has started, but has not finished",
+        consequence: "Producers to these topics get a retriable error, and fail after their delivery.timeout.ms.",
+        cure: "If milena cluster-mirrors --stop is not running, run it again: it prints what the cutover is waiting \
+            for. --resume cancels the cutover, unless the topic is shown above as \"STOPPING and ending\".",
     }
     MIRROR_PAUSED "mirror-paused" Note {
-        title: "A mirrored topic is paused",
-        consequence: "The copy falls behind. The topic fails if the source's retention passes its end.",
-        cure: "Resume it, unless the pause saves records that the source has deleted: a resumed copy deletes them too. \
-            --stop --force keeps them.",
+        title: "Mirroring of a topic is paused",
+        consequence: "The copy falls behind. Mirroring fails if retention at the source deletes records that are not \
+            copied yet.",
+        cure: "Resume the topic, unless you paused it to save records that the source has deleted: resuming deletes \
+            them in this cluster too. To keep them, run milena cluster-mirrors with --stop --force.",
     }
     MIRROR_NOT_SEEN "mirror-not-seen" Note {
-        title: "A mirror has not seen everything that it copies",
-        consequence: "These group offsets, configs or ACLs may differ from those of the source.",
-        cure: "Correct the cause in the evidence, or compare them yourself before a cut-over.",
+        title: "A mirror could not compare some group offsets, configs or ACLs with the source cluster",
+        consequence: "These items are unverified, and may differ between the two clusters.",
+        cure: "Correct the cause shown above, or compare the items yourself before a cutover.",
     }
 }

@@ -5,51 +5,54 @@ use super::{Error, Kind, Note, Warning};
 kinds! {
     REGISTRY_UNAVAILABLE "registry-unavailable" Error {
         title: "A schema registry cannot read its topic",
-        consequence: "It answers only for the ids that it knows. Producers that start fail.",
-        cure: "Correct the cause in the evidence. The registry keeps trying.",
+        consequence: "The registry serves only the schema ids that it already knows. Producers fail at startup.",
+        cure: "Correct the cause shown above. The registry keeps retrying.",
     }
     REGISTRY_TOPIC_UNFIT "registry-topic-unfit" Error {
         title: "The topic of the schema registry can lose schemas",
         consequence: "The registry serves only reads. Records cannot be decoded once their schema is lost.",
-        cure: "Correct the topic as the evidence says.",
+        cure: "Correct the topic as described above.",
     }
     REGISTRY_LOST_IDS "registry-lost-ids" Error {
-        title: "The topic of the schema registry has lost its first records",
-        consequence: "The registry gives out no new ids, because records may use the lost ones. A broker that has run \
-            since before the loss serves the lost schemas until it restarts.",
-        cure: "Copy the registry of such a broker with milena schemas --copy-from before it restarts, and copy it \
-            back afterwards. Then send POST /ids/skip.",
+        title: "The topic of the schema registry has lost its oldest records",
+        consequence: "The registry assigns no new schema ids, because existing records may use the lost ids. A broker \
+            that has not restarted since the loss still serves the lost schemas.",
+        cure: "Before such a broker restarts, copy its schemas to a spare registry with milena schemas --copy-from, \
+            and copy them back afterwards. Then send POST /ids/skip. See docs/schemas-access.md.",
     }
     REGISTRY_CONFLICTS "registry-conflicts" Error {
-        title: "The topic of the schema registry gives one id to several schemas",
+        title: "The topic of the schema registry assigns the same id to different schemas",
         consequence: "Consumers may decode records with the wrong schema.",
-        cure: "Stop every other writer of the topic. Read the topic with console-consumer to find the id, and \
-            register the affected schemas again.",
+        cure: "Stop all other clients that write to the topic. Read the topic with milena console-consumer to find the \
+            id, and register the affected schemas again.",
     }
     REGISTRY_SHARED_GUIDS "registry-shared-guids" Warning {
-        title: "The schema registry has GUIDs that name two schemas",
-        consequence: "Consumers cannot decode a record that has such a GUID in its header. Ids are not affected.",
-        cure: "Delete both versions softly, and register them again. They then get GUIDs of their own.",
+        title: "The schema registry has two different schemas with the same GUID",
+        consequence: "Consumers cannot decode a record that has such a GUID in its header. Schema ids are not \
+            affected.",
+        cure: "Soft-delete both versions, and register them again. Each version then gets its own GUID.",
     }
     REGISTRY_UNLOADABLE "registry-unloadable-schemas" Warning {
-        title: "The schema registry has texts that clients cannot load",
-        consequence: "Consumers may fail at the records that have these ids.",
-        cure: "Delete each version softly, and register its schema again. It then gets a new id for new records.",
+        title: "The schema registry has schemas that clients cannot load",
+        consequence: "Consumers may fail on records that use these schema ids.",
+        cure: "Soft-delete each version, and register its schema again. The schema then gets a new id, which new \
+            records use.",
     }
     REGISTRY_FULL "registry-full" Warning {
-        title: "A schema registry has used nine tenths of its memory",
-        consequence: "It refuses new schemas and settings once it is full.",
+        title: "A schema registry has used more than 90 % of its memory limit",
+        consequence: "At the limit, the registry rejects new schemas and settings.",
         cure: "Give the broker more memory, or delete schemas permanently.",
     }
     REGISTRY_BAD_RECORDS "registry-bad-records" Warning {
         title: "The topic of the schema registry has records that cannot be parsed",
-        consequence: "The registry skips them. A schema or a setting may be missing.",
-        cure: "Find the client that writes to the topic, and take its Write permission away.",
+        consequence: "The registry skips these records. A schema or a setting may be missing.",
+        cure: "Find the client that writes these records, and remove its Write permission on the topic.",
     }
     REGISTRY_UNKNOWN_KEYS "registry-unknown-keys" Note {
         title: "The topic of the schema registry has records of an unknown type",
-        consequence: "The registry keeps and skips them. The feature of the registry that wrote them is missing.",
-        cure: "Compare both registries with milena schemas --verify before you stop the other one.",
+        consequence: "The registry keeps these records but ignores them. Another registry wrote them for a feature \
+            that this registry does not have.",
+        cure: "Compare both registries with milena schemas --verify before you stop the other registry.",
     }
     REGISTRY_READ_ONLY "registry-read-only" Note {
         title: "A mirror or another registry writes to the topic of the schema registry",

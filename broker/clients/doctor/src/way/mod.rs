@@ -56,10 +56,11 @@ impl Way {
             match answering {
                 Ok(other) if other == id => {}
                 Ok(other) => {
-                    let evidence = format!("broker {id} advertises {address}, and broker {other} answers there");
+                    let evidence =
+                        format!("broker {id} advertises {address}, but broker {other} responds at that address");
                     seen.add(&kinds::ADVERTISED_WRONG_BROKER, evidence, []);
                 }
-                Err(error) => gaps.push(format!("who answers at {address} is unknown: {error}")),
+                Err(error) => gaps.push(format!("cannot identify the broker at {address}: {error}")),
             }
         }
         report.add("addresses", seen.findings(), gaps);
@@ -116,7 +117,7 @@ impl Way {
         }
         let clusters = self.clusters();
         for (id, addresses) in clusters.iter().filter(|_| clusters.len() > 1) {
-            seen.add(&kinds::TWO_CLUSTERS, format!("cluster {id} answers at {}", list(addresses)), []);
+            seen.add(&kinds::TWO_CLUSTERS, format!("cluster {id} responds at {}", list(addresses)), []);
         }
         seen.findings()
     }

@@ -49,15 +49,19 @@ pub(super) enum Stop {
 impl fmt::Display for Stop {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Name(reason) => write!(formatter, "DNS fails: {reason}"),
-            Self::Tcp(reason) => write!(formatter, "TCP fails: {reason}"),
-            Self::NoAnswer(reason) => write!(formatter, "TCP works, and a request fails: {reason}"),
-            Self::Controller => formatter.write_str("the port answers ApiVersions, and does not serve Metadata"),
-            Self::OnlyTls => formatter.write_str("a request in plain text fails, and a TLS handshake is answered"),
-            Self::OnlyPlainText => formatter.write_str("TLS fails, and a request in plain text is answered"),
-            Self::Tls(reason) => write!(formatter, "TCP works, and TLS fails: {reason}"),
-            Self::OnlySasl(mechanisms) => write!(formatter, "Metadata fails, and the port offers {mechanisms}"),
-            Self::NoSasl => formatter.write_str("the port refuses the SASL handshake"),
+            Self::Name(reason) => write!(formatter, "the DNS lookup fails: {reason}"),
+            Self::Tcp(reason) => write!(formatter, "the TCP connection fails: {reason}"),
+            Self::NoAnswer(reason) => write!(formatter, "TCP works, but a request fails: {reason}"),
+            Self::Controller => formatter.write_str("the port responds to ApiVersions, but does not serve Metadata"),
+            Self::OnlyTls => {
+                formatter.write_str("a plain-text request fails, but the port responds to a TLS handshake")
+            }
+            Self::OnlyPlainText => formatter.write_str("TLS fails, but the port responds to a plain-text request"),
+            Self::Tls(reason) => write!(formatter, "TCP works, but TLS fails: {reason}"),
+            Self::OnlySasl(mechanisms) => {
+                write!(formatter, "a Metadata request fails, and the port offers SASL with {mechanisms}")
+            }
+            Self::NoSasl => formatter.write_str("the port rejects the SASL handshake"),
             Self::Mechanism(reason) | Self::Credentials(reason) => write!(formatter, "SASL fails: {reason}"),
         }
     }
