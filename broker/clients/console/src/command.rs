@@ -30,31 +30,31 @@ pub struct Arguments {
     /// Brokers of the cluster
     #[arg(long, default_value = "localhost:9092", value_name = "host:port,…")]
     bootstrap_server: String,
-    /// A client's properties file. With credentials in it, the printed link contains a secret token
+    /// A client's properties file. If it has credentials, the printed link contains a secret token
     #[arg(long, value_name = "file")]
     command_config: Option<PathBuf>,
-    /// Ask each user to log in. The file then has security.protocol and sasl.mechanism, and no credentials
+    /// Ask each user to log in. The properties file then needs security.protocol and sasl.mechanism, and no credentials
     #[arg(long, requires = "command_config")]
     login: bool,
-    /// As console.listener [default: port 9480 of 127.0.0.1, or a free one]
+    /// The address to listen on, like console.listener [default: 127.0.0.1:9480, or a free port]
     #[arg(long, value_name = "url")]
     listener: Option<String>,
     /// A properties file with the ssl.* keys of an https listener
     #[arg(long, value_name = "file")]
     listener_config: Option<PathBuf>,
-    /// As console.url: the address of a proxy in front of the console
+    /// The address of a proxy in front of the console, like console.url
     #[arg(long)]
     url: Option<String>,
-    /// As console.anonymous.access
+    /// What users may do without a login, like console.anonymous.access
     #[arg(long, value_name = "read|write")]
     anonymous_access: Option<String>,
     /// Forbid all changes
     #[arg(long)]
     read_only: bool,
-    /// The schema registry that decodes records. Its login goes into the file of --command-config
+    /// The schema registry that decodes records. Put its credentials in the --command-config file
     #[arg(long, value_name = "url,…")]
     schema_registry_url: Option<String>,
-    /// The workers of one Kafka Connect cluster. Their login goes into the file of --command-config
+    /// The workers of one Kafka Connect cluster. Put their credentials in the --command-config file
     #[arg(long, value_name = "url,…")]
     connect_url: Option<String>,
 }

@@ -122,7 +122,8 @@ impl Connect {
     /// Returns all connectors, sorted by their state and their name. They show only the values that cannot be secrets.
     pub(crate) async fn connectors(&self) -> Result<Vec<Connector>, Error> {
         let answer = self.send("GET", "/connectors?expand=status&expand=info", READ_TIME).await?;
-        let all = answer.as_object().ok_or_else(|| failure("The answer is not that of Kafka Connect 2.3 or later."))?;
+        let all =
+            answer.as_object().ok_or_else(|| failure("The response does not come from Kafka Connect 2.3 or later."))?;
         let mut connectors: Vec<_> = all.iter().map(|(name, answer)| Connector::read(name, answer, None)).collect();
         connectors.sort_by_cached_key(|it| (it.state(), it.name.clone()));
         Ok(connectors)
@@ -135,10 +136,10 @@ impl Connect {
 
     /// Returns the connector with only its secrets hidden, or the reason why these are unknown.
     pub(crate) async fn reveal(&self, Connector { name, answer, .. }: &Connector) -> Result<Connector, &'static str> {
-        const NO_TYPES: &str = "The worker does not tell which of its keys are passwords.";
+        const NO_TYPES: &str = "The worker does not report which config keys are passwords.";
         let config = Config::new(&answer["info"]["config"], None);
         if config.names_provider() {
-            return Err("Its config names a config provider, so the console does not know all secrets.");
+            return Err("The connector uses a config provider, so the console cannot identify all secrets.");
         }
 
         let mut passwords = BTreeSet::new();
@@ -173,11 +174,11 @@ impl Connect {
                     return Ok(answer);
                 }
                 Ok((401 | 403, _)) => {
-                    return Err(failure("The worker refuses the login in connect.basic.auth.user.info."));
+                    return Err(failure("The worker rejects the credentials in connect.basic.auth.user.info."));
                 }
                 Ok((409, _)) => return Err(failure("The workers are rebalancing. Try again in a moment.")),
-                Ok((status, _)) => reasons.push(format!("{url} answers with HTTP status {status}.")),
-                Err(reason) => reasons.push(format!("No answer from {url}: {reason}.")),
+                Ok((status, _)) => reasons.push(format!("{url} returned HTTP status {status}.")),
+                Err(reason) => reasons.push(format!("No response from {url}: {reason}.")),
             }
         }
         Err(failure(&reasons.join("\n")))

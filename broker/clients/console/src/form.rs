@@ -86,7 +86,7 @@ impl<'a> Form<'a> {
             value.hash(&mut self.shown);
         }
 
-        let problem = is_too_long.then(|| "This is too long.".to_owned());
+        let problem = is_too_long.then(|| "This value is too long.".to_owned());
         self.fields.push(Field { name, label, hint: "", control, value: value.clone(), problem });
         value
     }
@@ -264,7 +264,7 @@ impl<'a> Form<'a> {
                     label.field {
                         span { "To confirm, type " code { (typed(name)) } }
                         input name="confirm" spellcheck="false";
-                        @if is_submitted && !self.is_confirmed() { span.problem { "This is not the name." } }
+                        @if is_submitted && !self.is_confirmed() { span.problem { "The name does not match." } }
                     }
                 }
                 @if is_submitted && self.is_valid() && !self.was_shown() {
@@ -307,7 +307,7 @@ impl Field {
                 @if let Some(problem) = problem {
                     span.problem role="alert" { (Lines(problem)) }
                 } @else if self.value.len() > ECHO_BYTES_MAX {
-                    span.problem { "Your text is too long to show it again. Enter it once more." }
+                    span.problem { "Your text is too long to be shown again. Enter it again." }
                 } @else if !self.hint.is_empty() {
                     span.hint { (self.hint) }
                 }

@@ -34,8 +34,8 @@ const SMALL_FORM_BYTES_MAX: usize = 256 * 1024;
 /// Maximum size of the link to which the browser returns after a login.
 const NEXT_BYTES_MAX: usize = 4096;
 const CREDENTIAL_BYTES_MAX: usize = 1024;
-const HOST_ACL: &str = "An ACL with a host applies to this user. Brokers see the console's address and not the \
-                        browser's, so the console cannot honour it.";
+const HOST_ACL: &str = "An ACL for a specific host applies to this user. Brokers see the console's address and not the \
+    browser's, so the console cannot enforce that ACL.";
 
 pub(crate) struct Gate {
     policy: Policy,
@@ -94,7 +94,7 @@ impl Gate {
 
     async fn admit(&self, request: &Request) -> Response {
         let Some(host) = request.header("host").filter(|host| self.policy.allows_host(host)) else {
-            return Response::text(403, "The console does not answer to this host name. Name it in console.url.\n");
+            return Response::text(403, "The console does not accept this host name. Set it in console.url.\n");
         };
         let is_post = match request.method.as_str() {
             "GET" | "HEAD" => false,

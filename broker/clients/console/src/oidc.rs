@@ -75,7 +75,7 @@ impl Oidc {
             return Err(format!("{PREFIX}issuer needs https://, or http:// with a loopback address"));
         }
         if !scope.split(' ').any(|word| word == "openid") {
-            return Err(format!("{PREFIX}scope must have the word openid, and spaces between its words"));
+            return Err(format!("{PREFIX}scope must be a space-separated list that includes openid"));
         }
         let sends_id_token = match get("token").as_deref() {
             None | Some("access") => false,
@@ -117,11 +117,11 @@ impl Oidc {
     pub(crate) async fn finish(&self, link: &str, secret: &str, answer: &Request) -> Result<Rc<Grant>, Failure> {
         let text = |name| answer.parameter(name).unwrap_or_default();
         if secret.is_empty() || !is_same(&state_of(secret), &text("state")) {
-            return Err(Failure::refused("this browser has not begun it, or it has taken too long"));
+            return Err(Failure::refused("it was not started in this browser, or it took too long"));
         }
         let provider = Provider::discover(self).await?;
         if answer.parameter("iss").map_or(provider.names_itself, |issuer| issuer != self.issuer) {
-            return Err(Failure::refused("the answer is of another issuer"));
+            return Err(Failure::refused("the response comes from a different issuer"));
         }
         if let Some(error) = answer.parameter("error") {
             return Err(provider::refusal(&error, &text("error_description")));
@@ -186,7 +186,7 @@ mod tests {
             ("issuer=http://127.0.0.1:1", "oidc.client.id is missing"),
             ("issuer=http://login.test client.id=a", "needs https"),
             ("issuer=127.0.0.1:1 client.id=a", "needs https"),
-            ("issuer=http://127.0.0.1:1 client.id=a scope=openid,email", "the word openid"),
+            ("issuer=http://127.0.0.1:1 client.id=a scope=openid,email", "includes openid"),
             ("issuer=http://127.0.0.1:1 client.id=a token=both", "access or id"),
             ("issuer=http://127.0.0.1:1 client.id=a secret=hush", "oidc.secret is unknown"),
         ] {

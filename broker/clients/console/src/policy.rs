@@ -56,13 +56,14 @@ impl Entry {
         match protection {
             _ if has_oidc && !is_enabled(&"OAUTHBEARER") => {
                 Err("console.oidc.issuer needs a SASL listener with OAUTHBEARER in sasl.enabled.mechanisms; \
-                     console.listener.name chooses among several listeners".to_owned())
+                     console.listener.name chooses among several listeners"
+                    .to_owned())
             }
             Protection::Open => Ok(Self::Open),
             Protection::Login { .. } if usable.is_empty() && !has_oidc => {
-                Err("the cluster is protected, so the console needs a login: console.listener.name must name a listener \
-                     with SCRAM or PLAIN, or with OAUTHBEARER for console.oidc.issuer. Without one, run `milena console \
-                     --command-config FILE`"
+                Err("the cluster is protected, so the console needs a login: console.listener.name must be a listener \
+                    with SCRAM or PLAIN, or with OAUTHBEARER for console.oidc.issuer. Without such a listener, run \
+                    `milena console --command-config FILE`"
                     .to_owned())
             }
             Protection::Login { .. } => Ok(Self::Login(usable)),
@@ -126,15 +127,15 @@ impl Policy {
         let is_encrypted = url.as_ref().map_or(listener.secure, |url| url.origin.starts_with("https:"));
         let refusal = match &entry {
             Entry::Open if !is_local && anonymous_may_change.is_none() => {
-                "the cluster has no login, so everybody who reaches the console could use it: set \
+                "the cluster has no login, so anyone who can reach the console could use it: set \
                  console.anonymous.access to read or write, or use a loopback address without console.url"
             }
             Entry::Login(_) | Entry::Token(_) if anonymous_may_change.is_some() => {
                 "console.anonymous.access is only for a cluster without SASL, client certificates and an authorizer"
             }
             Entry::Login(_) if !is_local && !is_encrypted => {
-                "logins would cross the network unencrypted: use https in console.listener, name an https proxy \
-                 in console.url, or use a loopback address without console.url"
+                "logins would cross the network unencrypted: use https in console.listener, set console.url to an \
+                 https proxy, or use a loopback address without console.url"
             }
             Entry::Open | Entry::Token(_) if keys.oidc.is_some() => "oidc.issuer needs --login",
             Entry::Login(_) if keys.oidc.is_some() && !is_local && url.is_none() => {

@@ -118,7 +118,7 @@ impl Pool {
                 return outcome;
             }
         };
-        self.note(timeout(READ_TIME, attempts).await.unwrap_or_else(|_| Err(timed_out("The broker does not answer."))))
+        self.note(timeout(READ_TIME, attempts).await.unwrap_or_else(|_| Err(timed_out("The broker does not respond."))))
     }
 
     /// Runs `read`, unless a broker has denied the read of this name since the user's last click. Brokers log each denial.
@@ -161,7 +161,8 @@ impl Pool {
     pub(crate) async fn once<T>(&self, ask: impl AsyncFnOnce(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
         let outcome = timeout(CHANGE_TIME * 2, Box::pin(ask(&mut self.client()))).await;
         self.note(
-            outcome.unwrap_or_else(|_| Err(timed_out("The broker does not answer. It may have made the change."))),
+            outcome
+                .unwrap_or_else(|_| Err(timed_out("The broker does not respond. The change may have been applied."))),
         )
     }
 

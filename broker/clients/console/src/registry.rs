@@ -98,7 +98,7 @@ pub(crate) async fn call(
 ) -> Result<Json, Error> {
     match timeout(time, of(visit)?.call(method, path, body)).await {
         Ok(answer) => answer.map_err(|error| failure(&error)),
-        Err(_) => Err(Error::local("SchemaRegistryException", "The registry does not answer in time.")),
+        Err(_) => Err(Error::local("SchemaRegistryException", "The registry did not respond in time.")),
     }
 }
 
@@ -138,7 +138,7 @@ pub(crate) async fn visible<'a>(visit: &Visit<'_>, mut subjects: Vec<&'a str>) -
 pub(crate) async fn check_visible(visit: &Visit<'_>, subject: &str) -> Result<(), Error> {
     of(visit)?;
     if subject.is_empty() {
-        return Err(missing("The link names no subject."));
+        return Err(missing("The link does not specify a subject."));
     }
     if visible(visit, vec![subject]).await?.is_empty() {
         return Err(Error::local("AuthorizationException", "You need Describe on the topic of this subject."));

@@ -56,7 +56,7 @@ impl Service {
             });
             sent.await.map_err(|error| error.to_string())?
         };
-        timeout_at(deadline, request).await.unwrap_or_else(|_| Err("the time is over".to_owned()))
+        timeout_at(deadline, request).await.unwrap_or_else(|_| Err("the request timed out".to_owned()))
     }
 }
 

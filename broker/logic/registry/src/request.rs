@@ -224,7 +224,7 @@ fn offer(body: &[u8]) -> Result<Offer, Response> {
 }
 
 fn integer_in(body: &Json, name: &str) -> Result<Option<i32>, Response> {
-    let invalid = || Response::unprocessable(format!("{name} must be an integer of 32 bits"));
+    let invalid = || Response::unprocessable(format!("{name} must be a 32-bit integer"));
     member(body, name).map(|value| integer(value).ok_or_else(invalid)).transpose()
 }
 

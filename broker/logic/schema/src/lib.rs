@@ -185,7 +185,11 @@ impl Schema {
             _ => vec![Incompatibility {
                 rule: "SCHEMA_TYPE_CHANGED",
                 path: String::new(),
-                message: format!("the reader is {}, and the writer {}", self.format().name(), writer.format().name()),
+                message: format!(
+                    "the reader is {}, but the writer is {}",
+                    self.format().name(),
+                    writer.format().name()
+                ),
             }],
         }
     }

@@ -19,8 +19,9 @@ const SIGN_IN_SECONDS: u32 = 600;
 const NEXT_BYTES_MAX: usize = 1500;
 /// Each tab has its own cookie. A proxy may refuse a request with more of them.
 const SIGN_INS_MAX: usize = 3;
-const TOKEN_REFUSED: &str = "The brokers refuse the token of your provider. Their log says why. Its issuer and its audience \
-                             must be those in sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience.";
+const TOKEN_REFUSED: &str = "The brokers reject the token from your identity provider. The broker log has the reason. \
+    The token's issuer and audience must match sasl.oauthbearer.expected.issuer and \
+    sasl.oauthbearer.expected.audience.";
 
 impl Gate {
     /// Sends the browser to the provider.
@@ -83,7 +84,7 @@ impl Gate {
 
     fn not_signed_in(&self, request: &Request, next: &str, Failure { reason, is_outage }: &Failure) -> Response {
         tracing::info!(target: LOGGER, "A sign-in from {} failed: {reason}", request.peer.ip());
-        self.entrance(if *is_outage { 502 } else { 401 }, next, "", Some(&format!("The sign-in has failed: {reason}.")))
+        self.entrance(if *is_outage { 502 } else { 401 }, next, "", Some(&format!("Sign-in failed: {reason}.")))
     }
 
     /// The name of the cookie for the sign-in with this state.

@@ -32,7 +32,7 @@ impl Filter {
         };
         match mode {
             _ if query.is_empty() => Ok(Self::All),
-            _ if query.len() > 1000 => Err("Search for at most 1,000 bytes.".to_owned()),
+            _ if query.len() > 1000 => Err("The search text can have at most 1,000 bytes.".to_owned()),
             "regex" => pattern(query, false),
             "field" => Conditions::parse(query).map(Self::Fields),
             _ => pattern(&regex::escape(query), true),

@@ -57,7 +57,7 @@ pub(crate) async fn list(pool: &Pool) -> Result<Listing, Error> {
 /// Returns the group with this id. Fails if it does not exist.
 pub(crate) async fn find(pool: &Pool, id: &str) -> Result<ListedGroup, Error> {
     let Listing { groups, mut failures } = list(pool).await?;
-    let absent = || missing("There is no group with this id that you may see.");
+    let absent = || missing("This group does not exist, or you are not authorized to describe it.");
     let found = groups.into_iter().find(|group| **group.group_id == *id);
     found.ok_or_else(|| failures.pop().map_or_else(absent, |(_, error)| error))
 }
@@ -89,7 +89,7 @@ pub(crate) async fn describe_classic(pool: &Pool, group: &ListedGroup) -> Result
     let ask = async |client: &mut Client| {
         let coordinator = client.coordinator(Coordinated::Group, &group.group_id).await?;
         let mut answer = client.ask_up_to(To::Node(coordinator), 5, request).await?;
-        let row = answer.groups.pop().ok_or_else(|| missing("The group has gone."))?;
+        let row = answer.groups.pop().ok_or_else(|| missing("The group no longer exists."))?;
         check(row.error_code, None).map(|()| row)
     };
     read(pool, group, ask).await

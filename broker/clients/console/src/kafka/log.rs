@@ -35,7 +35,7 @@ const PAGE_PATIENCE: Duration = Duration::from_secs(3);
 const QUOTA_PATIENCE: Duration = Duration::from_mins(1);
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// The marker in the place of a batch whose records cannot be read.
-const UNREADABLE: &str = "batch too large or damaged";
+const UNREADABLE: &str = "batch too large or corrupt";
 const ABORT_MARKER: &str = "abort marker";
 
 /// A range of offsets for each partition.
@@ -173,7 +173,7 @@ impl<'a> Reader<'a> {
         if row.high_watermark < end {
             return Some((
                 index,
-                Error::new(code::LEADER_NOT_AVAILABLE, Some("The leader does not show these offsets yet.")),
+                Error::new(code::LEADER_NOT_AVAILABLE, Some("These offsets are not yet readable on the leader.")),
             ));
         }
         // Compaction has removed the rest of the range.
@@ -345,10 +345,10 @@ pub(crate) async fn one(pool: &Pool, topic: &Topic, partition: i32, offset: i64)
 
     match (found, reader.failures.remove(&partition)) {
         (Some(stored), _) if stored.content.headers.len() > HEADERS_MAX => {
-            Err(corrupt("The record has more headers than the console reads."))
+            Err(corrupt("The record has more headers than the console can read."))
         }
         (Some(Stored { marker: Some(UNREADABLE), .. }), _) => {
-            Err(corrupt("Its batch is damaged, or larger than 16 MiB."))
+            Err(corrupt("The record's batch is corrupt, or larger than 16 MiB."))
         }
         (Some(stored), _) => Ok(stored),
         (None, Some((_, error))) if !error.is(code::OFFSET_OUT_OF_RANGE) => Err(error),

@@ -67,7 +67,11 @@ impl Grant {
             let grant = grant.upgrade()?;
             let refresh_token = grant.refresh_token.borrow().clone()?;
             if let Err(Failure { reason, is_outage }) = grant.refresh(&refresh_token).await {
-                tracing::info!(target: LOGGER, "The token of user {} is not refreshed: {reason}", grant.user.escape_debug());
+                tracing::info!(
+                    target: LOGGER,
+                    "Cannot refresh the token of user {}: {reason}",
+                    grant.user.escape_debug()
+                );
                 if !is_outage {
                     grant.expiry_ms.set(0);
                     grant.bearer.replace("");
@@ -83,7 +87,7 @@ impl Grant {
             self.refresh_token.replace(refresh);
         }
         if user != self.user {
-            return Err(Failure::refused("the new token names another user"));
+            return Err(Failure::refused("the new token belongs to a different user"));
         }
         self.bearer.replace(&bearer);
         self.expiry_ms.set(expiry_ms);

@@ -47,7 +47,7 @@ impl Provider {
         if document["issuer"] != oidc.issuer {
             let named = printable(document["issuer"].as_str().unwrap_or_default());
             return Err(Failure::refused(format!(
-                "the provider calls itself \"{named}\", but console.oidc.issuer is \"{}\"",
+                "the provider reports the issuer \"{named}\", but console.oidc.issuer is \"{}\"",
                 oidc.issuer
             )));
         }
@@ -138,7 +138,7 @@ fn encoded(text: &str) -> String {
 }
 
 fn read(url: &str, answer: Result<(u16, Value), String>) -> Result<Value, Failure> {
-    let outage = |reason: &str| Failure { reason: format!("no answer from {url}: {reason}"), is_outage: true };
+    let outage = |reason: &str| Failure { reason: format!("no response from {url}: {reason}"), is_outage: true };
     match answer.map_err(|reason| outage(&with_truststore(reason, "console.oidc.ssl.truststore.location")))? {
         (200, json) => Ok(json),
         (status, _) => Err(outage(&format!("HTTP status {status}"))),
@@ -160,7 +160,7 @@ pub(super) fn refusal(error: &str, description: &str) -> Failure {
     let is_about_client = ["invalid_client", "unauthorized_client"].contains(&error);
     let hint = if is_about_client { "; check console.oidc.client.id and console.oidc.client.secret" } else { "" };
     let joint = if description.is_empty() { "" } else { ": " };
-    Failure::refused(format!("the provider answers {}{joint}{}{hint}", printable(error), printable(description)))
+    Failure::refused(format!("the provider returned {}{joint}{}{hint}", printable(error), printable(description)))
 }
 
 /// Returns the start of a stranger's text, for a page and for a line of the log.
@@ -180,7 +180,7 @@ mod tests {
             let json = json!({"error": error, "error_description": "AADSTS7: a&b (a%26b) is wrong"});
             refusal_in(status, &json, ["a&b", ""].into_iter()).map(|it| it.reason)
         };
-        let expected = "the provider answers invalid_grant: AADSTS7: ‹hidden› (‹hidden›) is wrong";
+        let expected = "the provider returned invalid_grant: AADSTS7: ‹hidden› (‹hidden›) is wrong";
         assert_eq!(reason(403, "invalid_grant").unwrap(), expected);
         assert!(reason(401, "unauthorized_client").unwrap().ends_with("console.oidc.client.secret"));
         assert_eq!(

@@ -95,7 +95,7 @@ impl Nodes {
                     }
                 }
                 td { @match self.registered.get(&id) {
-                    Some(true) if self.is_silent(id) => (badge("warn", "no answer")),
+                    Some(true) if self.is_silent(id) => (badge("warn", "no response")),
                     Some(true) => (badge("good", "up")),
                     Some(false) => (badge("bad", "down")),
                     None => (badge("plain", "controller")),
@@ -138,7 +138,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
             (view::action(visit, "primary", "Rebalance", "./rebalance"))
         }))
         (view::card("", nodes.table(visit, &layout)))
-        (view::card("Running moves", moves))
+        (view::card("Replica moves in progress", moves))
     };
     Ok(live(visit, "Brokers", content))
 }
@@ -147,7 +147,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let pool = visit.pool();
     let mut layout = Layout::read(pool, Some(&[])).await?;
     let id = visit.text("id").parse().ok().filter(|id| layout.brokers.contains_key(id));
-    let id: i32 = id.ok_or_else(|| missing("No broker with this id is alive."))?;
+    let id: i32 = id.ok_or_else(|| missing("No broker with this id is running."))?;
     layout.brokers.retain(|other, _| *other == id);
 
     let title = format!("Node {id}");
@@ -171,14 +171,15 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
 fn damage(Scrubbing { damaged, repairs, .. }: &Scrubbing) -> Markup {
     let rows = html! {
         @for it in damaged { tr {
-            td { (Text(&it.topic)) } td.number { (it.partition) } td { (badge("bad", "not healed")) } td { (Text(&it.reason)) }
+            td { (Text(&it.topic)) } td.number { (it.partition) }
+            td { (badge("bad", "not repaired")) } td { (Text(&it.reason)) }
         } }
         @for it in repairs.iter().rev() { tr {
             td { (Text(&it.topic)) } td.number { (it.partition) } td { (time(it.time_ms)) } td { (Text(&it.reason)) }
         } }
     };
     html! { @if !damaged.is_empty() || !repairs.is_empty() {
-        (view::card("Damage", view::table(&["Topic", ">Partition", "Repaired", "Cause"], rows, Markup::default())))
+        (view::card("Corruption", view::table(&["Topic", ">Partition", "Repaired", "Cause"], rows, Markup::default())))
     } }
 }
 
@@ -211,7 +212,7 @@ fn log_dirs(dirs: &[DescribeLogDirsResult]) -> Markup {
         } }
     };
 
-    let no_dirs = view::empty("No log dirs", "The broker has named none.");
+    let no_dirs = view::empty("No log dirs", "The broker reported no log dirs.");
     let replicas =
         view::table(&["Topic", ">Partition", ">Size", "Log dir"], replica_rows, view::empty("No replicas", ""));
     html! {

@@ -22,7 +22,7 @@ use crate::{
 };
 
 const TABS: [(&str, &str); 3] =
-    [("", "Connected"), ("refusals", "Recent refusals"), ("transactions", "Open transactions")];
+    [("", "Connected"), ("refusals", "Recent rejections"), ("transactions", "Open transactions")];
 const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 const TRANSACTIONS_PER_BROKER_MAX: usize = 1000;
 
@@ -94,7 +94,7 @@ fn connections(visit: &Visit<'_>, layout: &Layout, activities: &[(i32, &Activity
     let columns = ["Client id", "Principal", ">Connections", ">Requests", ">In", ">Out", ">Since"];
     html! {
         (view::table(&columns, rows, view::empty("No client matches", ""))) (pager)
-        @if unlisted > 0 { .pager { span { (count(unlisted)) " quieter connections are not listed" } } }
+        @if unlisted > 0 { .pager { span { (count(unlisted)) " less active connections are not listed" } } }
     }
 }
 
@@ -123,7 +123,7 @@ fn refusals(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
             td.number { (count(refusal.count)) }
         } }
     };
-    let none = view::empty("No refusals", "Failed logins, denied operations and closed connections appear here.");
+    let none = view::empty("No rejections", "Failed logins, denied operations and closed connections appear here.");
     html! { (view::table(&["Last", "Kind", "Reason", "Client", "From", ">Node", ">Times"], rows, none)) (pager) }
 }
 

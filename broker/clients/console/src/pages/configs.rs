@@ -54,8 +54,12 @@ pub(super) async fn change_topic(visit: &Visit<'_>) -> Outcome {
 }
 
 pub(super) async fn change_broker(visit: &Visit<'_>) -> Outcome {
-    let id =
-        visit.text("node").parse().ok().filter(|id| *id >= 0).ok_or_else(|| missing("The link names no broker."))?;
+    let id = visit
+        .text("node")
+        .parse()
+        .ok()
+        .filter(|id| *id >= 0)
+        .ok_or_else(|| missing("The link does not specify a broker."))?;
     let name = i32::to_string(&id);
     change(visit, Owner::Broker(id), ("broker", &name), &link("broker", &[("id", &name), ("tab", "configs")])).await
 }
@@ -63,7 +67,7 @@ pub(super) async fn change_broker(visit: &Visit<'_>) -> Outcome {
 async fn change(visit: &Visit<'_>, owner: Owner<'_>, (kind, name): (&str, &str), back: &str) -> Outcome {
     let key = visit.text("key");
     let config = describe(visit.pool(), owner).await?.into_iter().find(|it| *it.name == *key && is_editable(it));
-    let config = config.ok_or_else(|| missing("There is no such config that the console can change."))?;
+    let config = config.ok_or_else(|| missing("This config does not exist, or the console cannot change it."))?;
 
     let mut form = Form::new(visit, format!("Change {key} of {kind} {name}"), back);
     let new = form.line("value", "Value", config.value.as_deref().unwrap_or_default());
@@ -74,7 +78,9 @@ async fn change(visit: &Visit<'_>, owner: Owner<'_>, (kind, name): (&str, &str),
         p { "Now: " (value(&config)) }
         @if let Some(new) = new { p { "New: " (value(&config.clone().with_value(Some(text(new))))) } }
         p.faint { (documentation(&config)) }
-        @if can_delete { p.notice.bad { "The broker deletes for good the records that the new value does not keep." } }
+        @if can_delete {
+            p.notice.bad { "The broker permanently deletes the records that the new value does not retain." }
+        }
     });
     if can_delete || matches!(owner, Owner::Broker(_)) {
         form.confirm(name);

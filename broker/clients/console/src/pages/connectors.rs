@@ -24,7 +24,8 @@ use crate::{
 };
 
 const TITLE: &str = "Connect";
-const NEEDS_ALTER: &str = "Messages and configs may contain records and secrets, so you need Alter on the cluster.";
+const NEEDS_ALTER: &str =
+    "Error messages and configs may contain records and secrets, so you need Alter on the cluster to see them.";
 
 pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
     let mut connectors = workers(visit).await?.connectors().await?;
@@ -62,7 +63,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let revealed = match may_alter.map_err(|error| view::status_of(&error)) {
         Ok(()) => Box::pin(reveal(visit, workers, &connector)).await,
         Err(403) => Err(NEEDS_ALTER),
-        Err(_) => Err("The console could not ask a broker for your rights."),
+        Err(_) => Err("The console could not get your permissions from a broker."),
     };
     let (connector, why_hidden) = revealed.map_or_else(|reason| (connector, Some(reason)), |it| (it, None));
     let Connector { name, is_sink, status, tasks, group, config, .. } = &connector;
@@ -115,18 +116,19 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
 }
 
 pub(super) async fn pause(visit: &Visit<'_>) -> Outcome {
-    let effect = "Its tasks stop copying records until you resume it. Retention goes on meanwhile.";
+    let effect =
+        "The connector's tasks stop copying records until you resume it. Retention continues to delete old records.";
     change(visit, "Pause", effect, |_, _| Order::Pause).await
 }
 
 pub(super) async fn resume(visit: &Visit<'_>) -> Outcome {
-    change(visit, "Resume", "Its tasks continue where they have stopped.", |_, _| Order::Resume).await
+    change(visit, "Resume", "The connector's tasks continue where they stopped.", |_, _| Order::Resume).await
 }
 
 pub(super) async fn restart(visit: &Visit<'_>) -> Outcome {
     let effect = "A restarted task continues from its last committed offsets, so it may copy some records again.";
     change(visit, "Restart", effect, |form, connector| {
-        let whole = [("failed", "What has failed"), ("all", "The connector and all tasks")];
+        let whole = [("failed", "Only what has failed"), ("all", "The connector and all tasks")];
         let whole = whole.into_iter().skip(usize::from(connector.state() != State::Failed));
         let whole = whole.map(|(value, label)| (value.to_owned(), label.to_owned()));
         let tasks = connector.tasks.keys().map(|id| (id.to_string(), format!("Task {id}")));
@@ -156,7 +158,7 @@ async fn change(visit: &Visit<'_>, verb: &str, effect: &str, order: fn(&mut Form
 
 /// Returns the workers, if the user may see their connectors.
 async fn workers<'a>(visit: &Visit<'a>) -> Result<&'a Connect, Error> {
-    let workers = visit.connect.ok_or_else(|| missing("The console knows no worker of Kafka Connect."))?;
+    let workers = visit.connect.ok_or_else(|| missing("No Kafka Connect worker is configured for the console."))?;
     check_cluster(visit.pool(), Operation::DescribeConfigs).await.map(|()| workers)
 }
 
@@ -171,13 +173,15 @@ async fn find<'a>(visit: &Visit<'a>) -> Result<(&'a Connect, Connector), Error> 
 async fn reveal(visit: &Visit<'_>, workers: &Connect, connector: &Connector) -> Result<Connector, &'static str> {
     let (layout, id) = join(Layout::read(visit.pool(), Some(&[])), workers.cluster_id()).await;
     let (layout, id) =
-        layout.ok().zip(id.ok()).ok_or("The console could not ask which Kafka cluster the worker uses.")?;
+        layout.ok().zip(id.ok()).ok_or("The console could not determine which Kafka cluster the worker uses.")?;
     if id.is_empty() || layout.cluster_id != id {
-        return Err("The worker does not name this Kafka cluster as its own.");
+        return Err("The worker does not report that it uses this Kafka cluster.");
     }
     let statuses = [&connector.status].into_iter().chain(connector.tasks.values());
     if !is_distributed(visit, &statuses.map(|it| format!("://{}/", it.worker)).collect::<Vec<_>>()).await {
-        return Err("The worker may be standalone. It is in no stable group of Connect that you may describe.");
+        return Err(
+            "The worker may be standalone. It is not a member of any stable Connect group that you may describe.",
+        );
     }
     workers.reveal(connector).await
 }
@@ -217,7 +221,7 @@ fn exceptions(Exceptions { classes, whole }: &Exceptions, sees_messages: bool) -
     html! {
         .detail {
             pre.payload { "\n" (Lines(whole.as_ref().filter(|_| sees_messages).unwrap_or(classes))) }
-            @if whole.is_none() || !sees_messages { p.faint { "The worker's log has the messages." } }
+            @if whole.is_none() || !sees_messages { p.faint { "The worker's log has the error messages." } }
         }
     }
 }

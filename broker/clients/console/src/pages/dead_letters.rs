@@ -58,7 +58,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         };
         (Some(name), content)
     } else {
-        let advice = "A share group names it in errors.deadletterqueue.topic.name.";
+        let advice = "Set it in the share group's config errors.deadletterqueue.topic.name.";
         (None, view::card("", view::empty("The group has no dead-letter topic", advice)))
     };
 
@@ -77,7 +77,7 @@ async fn list(visit: &Visit<'_>, topic: &Topic, id: &str) -> Markup {
 
     let none = match page.failures.values().next() {
         Some(error) => view::failure(error),
-        None if page.next.is_some() => view::empty("No dead letter of this group so far", ""),
+        None if page.next.is_some() => view::empty("No dead letters of this group found so far", ""),
         None => view::empty("No dead letters of this group", ""),
     };
     let columns = ["Time (UTC)", "Source topic", ">Partition", ">Offset", ">Deliveries", "Cause", "Key", "Value"];

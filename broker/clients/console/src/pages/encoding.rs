@@ -73,13 +73,18 @@ impl Encoding {
         }
         let (key, value) = join(suggest(visit, format!("{topic}-key")), suggest(visit, format!("{topic}-value"))).await;
         if let Some(error) = value.as_ref().err().filter(|error| view::status_of(error) != 404) {
-            form.effect(html! { p.notice.warn { "The subjects of this topic are unknown. " (Lines(&error.message)) } });
+            form.effect(
+                html! { p.notice.warn { "The subjects of this topic cannot be read. " (Lines(&error.message)) } },
+            );
         }
 
         let key = Choice::add_fields(form, &KEY, &key.unwrap_or_default());
         let value = Choice::add_fields(form, &VALUE, &value.unwrap_or_default());
-        let place =
-            form.choice("id_place", "The schema's id goes", [("prefix", "In front"), ("header", "In a header")]);
+        let place = form.choice(
+            "id_place",
+            "Location of the schema id",
+            [("prefix", "Before the data"), ("header", "In a header")],
+        );
         Self { key, value, has_id_in_header: place == "header" }
     }
 
@@ -117,11 +122,11 @@ impl Choice {
     fn add_fields(form: &mut Form<'_>, names: &Names, suggestion: &str) -> Option<Self> {
         let [subject, version, message] = names.fields;
         let subject = form.line(subject.0, subject.1, suggestion).trim().to_owned();
-        form.hint("Its schema encodes your JSON. Empty for none; Base64 ignores it.");
+        form.hint("Your JSON is encoded with this subject's schema. Leave empty for no schema. Ignored for Base64.");
         let version = form.number(version.0, version.1, 1..=i32::MAX.into(), "");
-        form.hint("Empty for the latest.");
+        form.hint("Leave empty for the latest version.");
         let message = Some(form.line(message.0, message.1, "").trim().to_owned()).filter(|name| !name.is_empty());
-        form.hint("Protobuf only. Empty for the first.");
+        form.hint("Protobuf only. Leave empty for the first message.");
         (!subject.is_empty()).then_some(Self { subject, version, message })
     }
 
@@ -136,7 +141,7 @@ impl Choice {
         let path = format!("/subjects/{}/versions/{version}", escaped(&self.subject));
         let answer = registry::get(visit, &path).await.map_err(of_subject)?;
         let id: Option<i32> = answer.get("id").and_then(Json::as_number);
-        let id = id.ok_or_else(|| of_subject(missing("The registry names no id for this version.")))?;
+        let id = id.ok_or_else(|| of_subject(missing("The registry returned no id for this version.")))?;
         let guid = answer.get("guid").and_then(Json::as_str).and_then(|guid| Uuid::parse_str(guid).ok());
 
         let lookup = Lookup { id: SchemaId::Id(id), subject: self.subject.clone(), is_doubtful: false };

@@ -79,7 +79,7 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     let known = wanted.committed_partitions(&committed);
     let layout = Layout::around(pool, &known).await?;
     let partitions = wanted.partitions(kind, &layout, known);
-    form.require("index", wanted.index.is_none() || !partitions.is_empty(), "The group reads no such partition.");
+    form.require("index", wanted.index.is_none() || !partitions.is_empty(), "The group does not read this partition.");
     let can_shift = wanted.target != Target::Shift || partitions.iter().all(|it| committed.contains_key(it));
     form.require("target", can_shift, "A partition has no offset to shift. Choose a single partition.");
 
@@ -95,7 +95,7 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     form.require("", !is_active(&group.group_state), ACTIVE);
     form.require("", !partitions.is_empty(), "The group has committed no offsets.");
     let is_complete = plan.new_offsets.len() == partitions.len();
-    form.require("", is_complete || !can_shift, "A partition has no leader that answers.");
+    form.require("", is_complete || !can_shift, "A partition has no reachable leader.");
     form.confirm(id);
     wanted.show_command(&mut form, kind, id, &plan.new_offsets);
 
@@ -112,9 +112,9 @@ impl Reset {
     /// Adds the fields to the form, and reads their values.
     fn parse(form: &mut Form<'_>, kind: GroupKind, committed: &Positions) -> Self {
         let topics = by_topic(committed).into_keys().map(|topic| (topic, topic));
-        let topic = form.choice("topic", "Topic", [("", "All of the group")].into_iter().chain(topics));
+        let topic = form.choice("topic", "Topic", [("", "All topics of the group")].into_iter().chain(topics));
         let index = form.number("index", "Partition", 0..=i32::MAX.into(), "").map(|index| index as i32);
-        form.hint("Empty for all partitions.");
+        form.hint("Leave empty for all partitions.");
         form.require("index", index.is_none() || !topic.is_empty(), "Choose a topic first.");
 
         let offered = TARGETS.into_iter().take(if kind == GroupKind::Share { SHARE_TARGETS } else { TARGETS.len() });

@@ -124,7 +124,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             td.number { (cell(visit, lag.map(count))) }
             td.number { (cell(visit, match unread.get(&it.partition) {
                 Some(Unread::Since(time)) => Some(*time).filter(|time| *time >= 0).map(age),
-                Some(Unread::Markers) => Some("only markers".to_owned()),
+                Some(Unread::Markers) => Some("only transaction markers".to_owned()),
                 None => lag.filter(|lag| *lag == 0).map(|_| "0 s".to_owned()),
             })) }
             td.wrap { (Text(&consumers(&group, &it.partition))) }
@@ -143,7 +143,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     };
     let position = if kind == GroupKind::Share { ">Start offset" } else { ">Committed" };
     let columns = ["Topic", ">Partition", position, ">End", ">Lag", ">Oldest unread", "Consumer"];
-    let table = view::table(&columns, rows, view::empty("No offsets", "The group has committed none."));
+    let table = view::table(&columns, rows, view::empty("No offsets", "The group has not committed any offsets."));
     let content = html! {
         (heading(Some(("./groups", "Groups")), html! { (Text(id)) " " (state(&listed.group_state)) }, actions))
         section.card.figures {

@@ -56,7 +56,7 @@ async fn connectors(pool: &Pool, connect: Option<&Connect>) -> Result<Vec<(Strin
 
 async fn registry(registry: Option<&Registry>) -> Result<(), Error> {
     let Some(registry) = registry else { return Ok(()) };
-    let late = |_| Error::local("SchemaRegistryException", "The registry does not answer in time.");
+    let late = |_| Error::local("SchemaRegistryException", "The registry did not respond in time.");
     let answer = timeout(REGISTRY_TIME, registry.call("GET", "/schemas/types", None)).await.map_err(late)?;
     // An older registry lacks this path.
     answer.map(drop).or_else(|error| if error.status == Some(404) { Ok(()) } else { Err(registry::failure(&error)) })

@@ -66,9 +66,10 @@ pub(super) async fn note(visit: &Visit<'_>, name: &str) -> Markup {
         p.notice {
             (badge(tone(topic), topic.state.name())) " "
             @if topic.state == State::Stopped {
-                "The mirror " (to_mirror) " copied this topic until its cut-over."
+                "The mirror " (to_mirror) " copied this topic until its cutover."
             } @else {
-                "The mirror " (to_mirror) " keeps this topic as a copy. It refuses producers, and its retention is off."
+                "The mirror " (to_mirror) " keeps this topic as a copy. "
+                "The topic rejects producers, and its retention is off."
             }
         }
     }
@@ -116,10 +117,13 @@ fn details(visit: &Visit<'_>, mirror: &Mirror) -> Markup {
                 p.notice.warn { @if let Some(topic) = &trouble.topic { (Text(topic)) ": " } (Lines(&trouble.message)) }
             }
             (more_troubles)
-            @for unseen in unseen { p.notice { (badge("warn", "not seen")) " " (Text(&unseen.to_string())) } }
+            @for unseen in unseen { p.notice { (badge("warn", "unverified")) " " (Text(&unseen.to_string())) } }
             (more_unseen)
             @if !mirror.missing_users.is_empty() {
-                p.notice { "These users have no SCRAM credential here: " (Text(&mirror.missing_users.join(", "))) }
+                p.notice {
+                    "These users have no SCRAM credential in this cluster: "
+                    (Text(&mirror.missing_users.join(", ")))
+                }
             }
             (topic_table(&topics))
             (group_table(&groups))
@@ -165,7 +169,7 @@ fn group_table(groups: &[&Group]) -> Markup {
                     Comparison::Different(text) => {
                         (badge(if group.has_members { "plain" } else { "warn" }, "different")) " It " (Text(&text))
                     },
-                    Comparison::NotSeen(_) => (badge("warn", "not seen")),
+                    Comparison::NotSeen(_) => (badge("warn", "unverified")),
                 }
             }
             td.number { (span(group.age_ms as f64)) " ago" }

@@ -49,18 +49,22 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         ("bad", down, format!("{} down", counted(down, "broker"))),
         ("bad", found(Severity::Error), format!("The doctor has found {}", counted(found(Severity::Error), "error"))),
         ("bad", failed, format!("{} failed", counted(failed, "connector"))),
-        ("warn", nodes.silent(), format!("{} without an answer", counted(nodes.silent(), "broker"))),
+        ("warn", nodes.silent(), format!("{} not responding", counted(nodes.silent(), "broker"))),
         ("warn", under_replicated, format!("{} under-replicated", counted(under_replicated, "partition"))),
-        ("warn", found(Severity::Warning), format!("The doctor has {}", counted(found(Severity::Warning), "warning"))),
+        (
+            "warn",
+            found(Severity::Warning),
+            format!("The doctor has found {}", counted(found(Severity::Warning), "warning")),
+        ),
         ("warn", usize::from(silent.is_some()), format!("{} cannot be read", silent.unwrap_or_default())),
         ("warn", unassigned, format!("{} without a worker", counted(unassigned, "connector"))),
-        ("warn", usize::from(has_failed_job), "Your last move failed: see Brokers".to_owned()),
+        ("warn", usize::from(has_failed_job), "Your last rebalance or decommission failed: see Brokers".to_owned()),
     ];
     let skipped = health.as_ref().map(|it| it.report.skipped.len());
     let (tone, verdict) = match (problems.into_iter().find(|(_, number, _)| *number > 0), skipped) {
         (Some((tone, _, verdict)), _) => (tone, verdict),
-        (None, Some(0)) => ("good", "All is well".to_owned()),
-        (None, Some(_)) => ("plain", "No problem found, but not all was checked".to_owned()),
+        (None, Some(0)) => ("good", "Healthy".to_owned()),
+        (None, Some(_)) => ("plain", "No problem found, but some checks could not run".to_owned()),
         (None, None) => ("plain", "Checking…".to_owned()),
     };
 
@@ -108,7 +112,7 @@ fn findings(Health { report, connectors, silent }: &Health) -> Markup {
     let list = html! {
         @if !connectors.is_empty() {
             details.finding id="connectors" {
-                summary { (view::badge("bad", "error")) "Connectors have failed, or lack a worker" }
+                summary { (view::badge("bad", "error")) "Connectors have failed, or have no worker" }
                 ul { @for (name, state) in shown {
                     li { a href=(link("connector", &[("name", name)])) { (Text(name)) } ": " (state.name()) }
                 } }

@@ -24,11 +24,11 @@ pub(super) async fn new(visit: &Visit<'_>) -> Outcome {
 
     let mut form = Form::new(visit, format!("Produce to {name}"), link("topic", &[("name", name)]));
     let key = form.line("key", "Key", "");
-    form.hint("Empty for none.");
+    form.hint("Leave empty for no key.");
     let partition = partition_field(&mut form, &topic);
-    form.hint("Empty to let the key choose.");
+    form.hint("Leave empty to choose the partition by key.");
     let encodings = [("text", "Text"), ("base64", "Base64"), ("tombstone", "Tombstone: no value")];
-    let encoding = form.choice("encoding", "Key and value are", encodings);
+    let encoding = form.choice("encoding", "Encoding of key and value", encodings);
     let value = form.area("value", "Value");
     let schemas = Box::pin(Encoding::add_fields(visit, &mut form, name)).await;
     let schemas = if encoding == "base64" { Encoding::default() } else { schemas };
@@ -47,7 +47,7 @@ pub(super) async fn new(visit: &Visit<'_>) -> Outcome {
     let headers: Option<Vec<_>> = lines.map(header).collect();
     form.require("headers", headers.is_some(), "Write each line as name=value.");
     let mut content = Content { key, value, headers: headers.unwrap_or_default() };
-    form.require("headers", content.headers.len() <= HEADERS_MAX, "These are too many.");
+    form.require("headers", content.headers.len() <= HEADERS_MAX, "There are too many headers.");
     if let Some((line, properties)) = as_line(&content).filter(|_| partition.is_none() && schemas.is_plain()) {
         let properties = properties.into_iter().flat_map(|property| ["--reader-property", property]);
         form.command("console-producer", &["--topic", name].into_iter().chain(properties).collect::<Vec<_>>());
@@ -92,13 +92,16 @@ pub(super) async fn again(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, "Send the record again", link("topic", &[("name", name)]));
     let target = form.required("target", "To topic", name);
     let partition = form.number("to_partition", "To partition", 0..=i32::MAX.into(), "").map(|index| index as i32);
-    form.hint("Empty to keep the partition. In another topic, the key then chooses it as in Java's producer.");
+    form.hint(
+        "Leave empty to keep the partition. For another topic, the partition is then chosen by key, as in the Java \
+         producer.",
+    );
     // Other clients hash keys in other ways.
     let partition = partition.or_else(|| visit.text("partition").parse().ok().filter(|_| target == name));
-    form.require("", stored.marker.is_none(), "A marker cannot be sent.");
+    form.require("", stored.marker.is_none(), "A control record cannot be sent.");
     let start = |bytes: &Option<Vec<u8>>| bytes.as_deref().map_or_else(|| "null".to_owned(), snippet);
     form.effect(html! {
-        p { "The key, the value and the headers keep their bytes. The timestamp is new." }
+        p { "The key, the value and the headers are sent unchanged. The timestamp is new." }
         pre.payload { (Text(&start(&content.key))) "\n" (Text(&start(&content.value))) }
     });
 

@@ -19,7 +19,7 @@ use crate::{
     visit::Visit,
 };
 
-const BUSY: &str = "This console is moving replicas already. Wait, or cancel the moves.";
+const BUSY: &str = "This console is already moving replicas. Wait, or cancel the moves.";
 
 /// Renders the state of the console's job and all running reassignments.
 pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
@@ -69,9 +69,9 @@ struct Limits {
 impl Limits {
     fn add_to(form: &mut Form<'_>) -> Self {
         let throttle = form.number("throttle", "Throttle", 1..=i64::MAX, "").map(i64::unsigned_abs);
-        form.hint("Bytes a second for each broker. Empty for no limit.");
+        form.hint("Bytes per second for each broker. Leave empty for no limit.");
         let keep_free = form.number("keep_free", "Keep free", 0..=100, &KEEP_FREE_PERCENT.to_string());
-        form.hint("The percentage of each disk that copies leave free.");
+        form.hint("The percentage of each disk that must stay free when replicas are copied.");
         Self { throttle, keep_free: keep_free.map_or(KEEP_FREE_PERCENT, |percent| percent as u8) }
     }
 

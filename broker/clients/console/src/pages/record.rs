@@ -29,7 +29,7 @@ const LONG_HEADERS_MAX: usize = 8;
 pub(super) async fn read(visit: &Visit<'_>) -> Result<Stored, Error> {
     let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
     let place = visit.text("partition").parse().ok().zip(visit.text("offset").parse().ok());
-    let (partition, offset) = place.ok_or_else(|| missing("The link names no partition and offset."))?;
+    let (partition, offset) = place.ok_or_else(|| missing("The link does not specify a partition and an offset."))?;
     log::one(visit.pool(), &topic, partition, offset).await
 }
 
@@ -143,8 +143,8 @@ fn explanation(Reading { id, content, basis }: &Reading) -> Markup {
     let has_numbers = matches!(content, Some((Format::Protobuf, _)));
     html! {
         p.faint {
-            "These bytes seem to name schema " (id.to_string()) ", " (verdict) ": " (Lines(reason)) "."
-            @if has_numbers { " Their Protobuf fields have numbers instead of names." }
+            "These bytes seem to refer to schema " (id.to_string()) ", " (verdict) ": " (Lines(reason)) "."
+            @if has_numbers { " Protobuf fields are shown with numbers instead of names." }
         }
     }
 }
@@ -154,7 +154,8 @@ pub(super) async fn download(visit: &Visit<'_>) -> Outcome {
     if visit.text("as") == "json" {
         let Decoded { key, value } = decode(visit, &content).await;
         let reading = if visit.text("part") == "key" { key } else { value };
-        let (_, json) = reading.and_then(|it| it.content).ok_or_else(|| missing("This cannot be decoded."))?;
+        let (_, json) =
+            reading.and_then(|it| it.content).ok_or_else(|| missing("This key or value cannot be decoded."))?;
         return Ok(file(visit, "json", json.into_bytes()));
     }
 

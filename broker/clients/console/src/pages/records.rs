@@ -83,7 +83,7 @@ impl Query {
 
         let range = |index: &i32| Some((*index, *starts.get(index).min(ends.get(index))?..*ends.get(index)?));
         let ranges: Ranges = partitions.iter().filter_map(range).collect();
-        let silent = || Error::new(code::LEADER_NOT_AVAILABLE, Some("No leader answers."));
+        let silent = || Error::new(code::LEADER_NOT_AVAILABLE, Some("No partition leader responds."));
         let failures = partitions.iter().filter(|index| !ranges.contains_key(index)).map(|index| (*index, silent()));
         let order = if from.is_empty() { Order::NewestFirst } else { Order::OldestFirst };
         Ok(Self { filter, order, failures: failures.collect(), ranges })
@@ -180,7 +180,9 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
     let tail = (query.order == Order::NewestFirst).then(|| other("./tail"));
     let none = match page.failures.values().next() {
         Some(error) => view::failure(error),
-        None if page.all == 0 => view::empty("No records here", "Produce one, or turn on Live and wait for it."),
+        None if page.all == 0 => {
+            view::empty("No records here", "Produce a record, or turn on Live and wait for new records.")
+        }
         None => {
             let title = if page.next.is_none() { "No record matches" } else { "No match so far" };
             query
@@ -232,7 +234,7 @@ pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
             @for it in &found.rows { (row(&topic, it)) }
             @if let Some(reason) = &decoder.problem { p.gap { (UNDECODED) (Lines(reason)) } }
             @if found.left.keys().any(|index| !found.failures.contains_key(index)) {
-                p.gap { "Records arrive faster than they are shown. Some are left out here." }
+                p.gap { "Records arrive faster than they are shown. Some records are skipped here." }
             }
         }
     };

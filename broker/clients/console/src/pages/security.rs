@@ -56,7 +56,7 @@ async fn users(visit: &Visit<'_>) -> Result<Markup, Error> {
             }
         } }
     };
-    let none = view::empty("No SCRAM users", "Users of PLAIN are in the brokers' configuration.");
+    let none = view::empty("No SCRAM users", "PLAIN users are defined in the brokers' configuration.");
     Ok(html! { (view::table(&["User", "Mechanisms", ""], rows, none)) (pager) })
 }
 

@@ -88,12 +88,12 @@ pub(super) async fn create_acl(visit: &Visit<'_>) -> Outcome {
     form.require("operation", applies, "This type of resource has no such operation.");
 
     let name = form.line("resource", "Resource name", "");
-    form.hint("* for all. The cluster needs none.");
+    form.hint("Use * for all resources. The cluster needs no name.");
     let name = if resource_type == ResourceType::Cluster { CLUSTER_NAME } else { name.trim() };
     form.require("resource", !name.is_empty(), "Enter a name.");
     let pattern_type = pick(&mut form, "pattern", "Pattern", &PatternType::ALL[3..], PatternType::name);
     let host = form.required("host", "Host", "*");
-    form.hint("Any other host than * locks the principal out of the built-in console, unless it is a super user.");
+    form.hint("Any host other than * locks the principal out of the built-in console, unless it is a super user.");
 
     let (principal, resource_name, host) = (principal.into(), name.into(), host.into());
     let acl = Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission };
@@ -113,10 +113,10 @@ pub(super) async fn grant(visit: &Visit<'_>) -> Outcome {
     use AclOperation::{Create, Describe, Read, Write};
     let mut form = Form::new(visit, "Allow a client", ACLS);
     let principal = principal_field(&mut form);
-    let role = form.choice("role", "It is", [("--consumer", "A consumer"), ("--producer", "A producer")]);
+    let role = form.choice("role", "Client type", [("--consumer", "A consumer"), ("--producer", "A producer")]);
     let topic = form.required("topic", "Topic", "");
     let own = form.line("own", "Group or transactional id", "").trim().to_owned();
-    form.hint("Empty for a producer without transactions.");
+    form.hint("Leave empty for a producer without transactions.");
     form.require("own", role == "--producer" || !own.is_empty(), "Enter the consumer's group.");
     let pattern_type = pick(&mut form, "pattern", "Pattern", &PatternType::ALL[3..], PatternType::name);
 
@@ -185,7 +185,7 @@ pub(super) async fn delete_acl(visit: &Visit<'_>) -> Outcome {
     let acl = found.ok_or_else(|| missing("There is no such ACL."))?;
 
     let mut form = Form::new(visit, "Delete an ACL", ACLS);
-    form.effect(html! { p.notice.bad { "This rule ends at once: " (Text(&sentence(&acl))) } });
+    form.effect(html! { p.notice.bad { "This ACL is removed immediately: " (Text(&sentence(&acl))) } });
     form.confirm(&acl.principal);
     acl_command(&mut form, "--remove", &acl);
 
@@ -231,7 +231,7 @@ pub(super) async fn set_quota(visit: &Visit<'_>) -> Outcome {
     kinds.sort_by_key(|kind| !kind.key().ends_with("byte_rate"));
     let key = pick(&mut form, "key", "Quota", &kinds, QuotaKind::key).key();
     let limit = form.required("limit", "Limit", "").parse::<f64>().ok().filter(|it| it.is_finite() && *it > 0.0);
-    form.hint("For each broker and second.");
+    form.hint("Per broker and per second.");
     form.require("limit", limit.is_some(), "Enter a number above 0.");
     quota_command(&mut form, &entity, ["--add-config", &format!("{key}={}", limit.unwrap_or_default())]);
 

@@ -88,7 +88,9 @@ async fn judge_and_register(
         }
         // Karapace lacks this request.
         Err(error) if error.class.ends_with(registry::NO_SUCH_PATH) => {
-            form.effect(html! { p.notice { "The registry gives no verdict in advance. It checks the schema when you register it." } });
+            form.effect(html! { p.notice {
+                "The registry cannot check compatibility in advance. It checks the schema when you register it."
+            } });
             true
         }
         Err(error) => return Err(error),
@@ -107,7 +109,7 @@ fn describe(is_compatible: bool, verdict: &Json) -> Markup {
             p.notice.good { "Compatible. The registry accepts this schema." }
         } @else {
             p.notice.bad {
-                "Not compatible. The registry refuses this schema."
+                "Not compatible. The registry rejects this schema."
                 @for reason in reasons.take(REASONS_MAX) { "\n" (Text(reason)) }
             }
         }

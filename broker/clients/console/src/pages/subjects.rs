@@ -68,7 +68,7 @@ async fn uses(visit: &Visit<'_>, id: i32) -> Outcome {
             tr { td.wrap { (subject_link(name, &version.to_string())) } td.number { (version) } }
         }
     };
-    let none = view::empty("No subject that you may see has this schema", "Its versions may have been deleted.");
+    let none = view::empty("No subject that you may describe uses this schema", "Its versions may have been deleted.");
     let title = format!("Schema {id}");
     let content = html! {
         (heading(Some(("./subjects", TITLE)), &title, html! {}))
@@ -142,7 +142,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         }
         (view::card("Schema", html! { .detail {
             pre.payload { "\n" (Lines(&shown.text.text)) }
-            @if shown.text.is_cut { p.faint { "The schema is longer than the console shows." } }
+            @if shown.text.is_cut { p.faint { "The schema is longer than the console can show." } }
             (view::table(&["Reference", "Subject", ">Version"], references, html! {}))
         } }))
     };

@@ -134,8 +134,8 @@ fn verified(scrubbed: Option<&ScrubbedPartition>) -> Markup {
             " "
             @match verdict {
                 Verdict::Different => (badge("bad", "different")),
-                Verdict::Damaged => (badge("bad", "damaged")),
-                Verdict::NotSeen | Verdict::Equal => (badge("warn", "not seen")),
+                Verdict::Damaged => (badge("bad", "corrupt")),
+                Verdict::NotSeen | Verdict::Equal => (badge("warn", "unverified")),
             }
             " " (Text(finding))
         }

@@ -29,15 +29,15 @@ pub(super) async fn create(visit: &Visit<'_>) -> Outcome {
     let is_legal = name.len() <= 249 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     form.require("topic", is_legal, "Use at most 249 letters, digits, dots, dashes and underscores.");
     let partitions = form.number("partitions", "Partitions", 1..=PARTITIONS_MAX, "");
-    form.hint("Empty for the broker's default.");
+    form.hint("Leave empty for the broker's default.");
     let replicas = form.number("replicas", "Replication factor", 1..=i16::MAX.into(), "");
-    form.hint("Empty for the broker's default.");
+    form.hint("Leave empty for the broker's default.");
     let lines = form.area("configs", "Configs");
     form.hint("One on each line, such as retention.ms=86400000.");
     let lines: Vec<&str> = lines.lines().map(str::trim).filter(|line| !line.is_empty()).take(CONFIGS_MAX + 1).collect();
     let configs: Vec<(&str, &str)> = lines.iter().filter_map(|line| line.split_once('=')).collect();
     form.require("configs", configs.len() == lines.len(), "Write each line as key=value.");
-    form.require("configs", lines.len() <= CONFIGS_MAX, "These are too many.");
+    form.require("configs", lines.len() <= CONFIGS_MAX, "There are too many configs.");
 
     let numbers = [("--partitions", partitions), ("--replication-factor", replicas)];
     let numbers = numbers.map(|(option, number)| (option, number.map(|number| number.to_string())));
@@ -65,12 +65,12 @@ pub(super) async fn add_partitions(visit: &Visit<'_>) -> Outcome {
     let back = link("topic", &[("name", name), ("tab", "partitions")]);
 
     let mut form = Form::new(visit, format!("Add partitions to {name}"), &back);
-    let total = form.number("total", "Partitions in all", now + 1..=PARTITIONS_MAX, &(now + 1).to_string());
+    let total = form.number("total", "Total partitions", now + 1..=PARTITIONS_MAX, &(now + 1).to_string());
     form.require("total", total.is_some(), "Enter a number.");
     let total = total.unwrap_or(now);
     form.effect(html! {
         p.notice.warn { "The topic has " (counted(now, "partition")) ". "
-            "Partitions cannot be removed, and most keys will go to another partition than before." }
+            "Partitions cannot be removed, and most keys will go to a different partition than before." }
     });
     form.confirm(name);
     form.command("topics", &["--alter", "--topic", &as_pattern(name), "--partitions", &total.to_string()]);
@@ -93,13 +93,13 @@ pub(super) async fn delete_records(visit: &Visit<'_>) -> Outcome {
 
     let mut form = Form::new(visit, format!("Delete records of {name}"), &back);
     let partition = partition_field(&mut form, &topic);
-    form.hint("Empty for all partitions.");
+    form.hint("Leave empty for all partitions.");
     let before = form.number("before", "Before offset", 0..=i64::MAX, "");
-    form.hint("Empty for all records.");
+    form.hint("Leave empty for all records.");
     let chosen = topic.partitions.keys().filter(|index| partition.is_none_or(|partition| partition == **index));
     let cut = |index: &i32| Some((*index, (*ends.get(index)?).min(before.unwrap_or(i64::MAX))));
     let cuts: Option<BTreeMap<i32, i64>> = chosen.map(cut).collect();
-    form.require("partition", cuts.is_some(), "A partition has no leader that answers.");
+    form.require("partition", cuts.is_some(), "A partition has no reachable leader.");
     let mut cuts = cuts.unwrap_or_default();
     form.depends_on((topic.id, cuts.keys().collect::<Vec<_>>()));
     form.pin(cuts.values_mut().collect());
@@ -113,7 +113,7 @@ pub(super) async fn delete_records(visit: &Visit<'_>) -> Outcome {
     };
     if form.is_valid() {
         form.effect(html! {
-            p.notice.bad { "This deletes " (counted(all, "record")) " for good." }
+            p.notice.bad { "This permanently deletes " (counted(all, "record")) "." }
             (view::table(&["Partition", ">New first offset", ">Deleted"], rows, Markup::default())) (more)
         });
         let entries =
@@ -143,7 +143,7 @@ pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, format!("Delete {name}"), link("topic", &[("name", name)]));
     form.effect(html! {
         p.notice.bad {
-            "This deletes " (Text(name)) " for good, with " (counted(topic.partitions.len(), "partition")) ", "
+            "This permanently deletes " (Text(name)) " with " (counted(topic.partitions.len(), "partition")) ", "
             (records.map_or_else(|| "all records".to_owned(), |records| counted(records, "record")))
             " and the offsets that groups have committed for it."
         }

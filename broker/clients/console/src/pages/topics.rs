@@ -77,7 +77,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         } }
     };
     let none = if layout.topics.values().all(|topic| topic.is_internal) {
-        view::empty("No topics yet", "Create one, or let a producer do it. You see the topics that your ACLs allow.")
+        view::empty(
+            "No topics yet",
+            "Create a topic, or let a producer create one. You see the topics that your ACLs allow.",
+        )
     } else {
         view::empty("No topic matches", "")
     };

@@ -42,21 +42,21 @@ const REPORTS: [(&str, &str); 25] = [
     ("delete-quota", "The quota was deleted."),
     ("grant", "The ACLs were created."),
     ("configure-broker", "The config was changed."),
-    ("rebalance", "The rebalance has begun."),
-    ("decommission", "The decommission has begun."),
+    ("rebalance", "The rebalance has started."),
+    ("decommission", "The decommission has started."),
     ("cancel-moves", "The moves were cancelled."),
     ("register-schema", "The schema was registered."),
     ("delete-schema", "The schema was deleted."),
     ("pause-connector", "The connector is pausing."),
     ("resume-connector", "The connector is resuming."),
-    ("restart-connector", "The restart has begun."),
+    ("restart-connector", "The restart has started."),
 ];
 
 /// Renders a page that the script refreshes.
 pub(crate) fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
     let everything = html! {
         @if !visit.wants_all() {
-            p.without-script.faint { a href=(visit.link_with(&[("all", "1")])) { "Load all figures" } }
+            p.without-script.faint { a href=(visit.link_with(&[("all", "1")])) { "Load all values" } }
         }
     };
     page(visit, title, html! { main data-refresh { (content) (everything) } })
@@ -120,7 +120,7 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
             (report)
             @if let [partition, offset] = place[..] { " It has offset " (offset) " in partition " (partition) "." }
         } }
-        p.toast.stale role="alert" hidden { "The console does not answer. This page is out of date." }
+        p.toast.stale role="alert" hidden { "The console does not respond. This page is out of date." }
         dialog {}
     };
     document(title, "console", body)
@@ -131,7 +131,10 @@ pub(crate) fn login(next: &str, user: Option<&str>, has_provider: bool, problem:
     let form = html! {
         form.card method="post" action="./login" {
             span.brand { img src="icon.svg" alt=""; "Milena" }
-            p.faint { @if !has_provider { "Log in with your Kafka user. " } "You can do here what your ACLs allow." }
+            p.faint {
+                @if !has_provider { "Log in with your Kafka user. " }
+                "Your ACLs determine what you can do here."
+            }
             @if let Some(problem) = problem { p.notice.bad role="alert" { (Lines(problem)) } }
             @if has_provider {
                 a.button.primary href=(link("sign-in", &[("next", next)])) { "Sign in with your company's account" }

@@ -53,11 +53,11 @@ pub(crate) fn status_of(error: &Error) -> u16 {
 /// Renders an error in place of content that could not be read.
 pub(crate) fn failure(error: &Error) -> Markup {
     let title = match status_of(error) {
-        403 => "You lack the permission to see this",
+        403 => "You are not authorized to see this",
         404 => "Not found",
         502 if error.class.ends_with("SchemaRegistryException") => "The schema registry cannot be read",
         502 if error.class.ends_with("WorkerException") => "Kafka Connect cannot be read",
-        502 => "The cluster does not answer",
+        502 => "The cluster does not respond",
         _ => "This is not available",
     };
     html! { .empty.failure { strong { (title) } span { (Lines(&error.message)) } } }

@@ -45,7 +45,7 @@ pub(crate) fn preview(payload: Option<&[u8]>, format: &str) -> Markup {
                 (_, Some(text)) => (Lines(text)),
             }
         }
-        @if is_cut { p.faint { "The first 64 KiB of " (bytes(payload.len() as f64)) ". The download has all." } }
+        @if is_cut { p.faint { "The first 64 KiB of " (bytes(payload.len() as f64)) ". Download it to see the rest." } }
     }
 }
 

@@ -148,7 +148,8 @@ pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
 }
 
 /// The message that tells the user which formats [`parse_time`] accepts.
-pub(crate) const TIME_FORMS: &str = "Enter a time in UTC such as 2026-01-31 12:00, or a span before now such as 15m.";
+pub(crate) const TIME_FORMS: &str =
+    "Enter a time in UTC such as 2026-01-31 12:00, or a duration such as 15m for 15 minutes ago.";
 
 #[cfg(test)]
 mod tests {

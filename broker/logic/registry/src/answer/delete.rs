@@ -96,7 +96,8 @@ impl Call<'_> {
             "another subject".to_owned()
         };
         Err(Response::not_permitted(format!(
-            "Another registry has given id {id} also to a different schema, in {name}. Delete that version permanently first."
+            "Another registry has also assigned id {id} to a different schema, in {name}. Delete that version \
+             permanently first."
         )))
     }
 

@@ -124,7 +124,8 @@ impl<'a> Call<'a> {
         }
         let (stored, limit) = self.image.stored_bytes();
         Err(Response::not_permitted(format!(
-            "The registry is full: its schemas and settings take {stored} of {limit} bytes. Delete schemas permanently, or give the broker more memory."
+            "The registry is full: its schemas and settings use {stored} of {limit} bytes. Delete schemas permanently, \
+             or give the broker more memory."
         )))
     }
 

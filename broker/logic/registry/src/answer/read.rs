@@ -109,7 +109,8 @@ impl<'a> Call<'a> {
             let [one, other] =
                 rivals.map(|it| format!("the id {} of the context {}", it.id, subject::name_of_context(it.context())));
             let message = format!(
-                "The GUID names two different schemas: {one}, and {other}. Delete one of them permanently to choose the other."
+                "Two different schemas have this GUID: {one}, and {other}. Delete one of them permanently to choose \
+                 the other."
             );
             return Err(Response::error(409, 40901, message));
         }
@@ -200,8 +201,10 @@ impl<'a> Call<'a> {
         for (index, item) in items.skip(count("offset").unwrap_or(0)).take(limit).enumerate() {
             _ = write!(body, "{}{}", if index == 0 { "" } else { "," }, to_json(item));
             if body.len() > self.settings.list_bytes_max {
-                let message =
-                    format!("The list is too large after {index} items. Ask for parts of it with offset and limit.");
+                let message = format!(
+                    "The list is too large after {index} items. Use the offset and limit parameters to request it in \
+                     pages."
+                );
                 return Err(Response::unprocessable(message));
             }
         }

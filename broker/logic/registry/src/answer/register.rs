@@ -76,14 +76,17 @@ impl<'a> Call<'a> {
         let schema = self.checked(sought)?;
         for link in &sought.definition.references {
             if self.image.version(&link.target(subject)).is_some_and(|target| target.is_deleted) {
-                return Err(Response::invalid_schema(format!("the reference '{}' names a deleted version", link.name)));
+                return Err(Response::invalid_schema(format!(
+                    "the reference '{}' points to a deleted version",
+                    link.name
+                )));
             }
         }
         let (number, contract) = (self.next_number(subject)?, self.completed(sought));
         let mut asked = asked_number.map(|asked| asked.to_string()).into_iter().chain(contract.version());
         if let Some(asked) = asked.find(|asked| *asked != number.to_string()) {
             return Err(Response::invalid_schema(format!(
-                "it asks for version {asked}, but the next version is {number}"
+                "the request specifies version {asked}, but the next version is {number}"
             )));
         }
         self.check_compatibility(subject, &schema, &contract)?;
@@ -116,11 +119,12 @@ impl<'a> Call<'a> {
         if let Some(named) = named {
             let contract = definition.contract.canonical();
             let same = self.find(sought, &[named], Likeness::Normalized, &|stored| stored.canonical() == contract);
-            same.ok_or_else(|| taken("The id names another schema."))?;
+            same.ok_or_else(|| taken("The id belongs to another schema."))?;
         } else if let Some(Reservation { fingerprint, .. }) = reserved {
             let mut spellings = [&sought.definition, &printed].into_iter();
             let same = spellings.find(|spelling| self.image.fingerprint(subject, spelling) == fingerprint);
-            definition = same.ok_or_else(|| taken("The id has named another schema, which records may still use."))?;
+            definition =
+                same.ok_or_else(|| taken("The id belonged to another schema, which records may still use."))?;
         }
 
         match (self.image.version(&place), named) {
@@ -168,7 +172,7 @@ impl<'a> Call<'a> {
     /// The next id, and the record of a gap before it. After an import of the highest possible id, new ids count downwards.
     fn new_id(&self, context: &str) -> Result<(i32, Vec<Record>), Response> {
         if let Some(reason) = self.image.lost_ids() {
-            return Err(Response::not_permitted(format!("The registry gives out no new ids: {reason}.")));
+            return Err(Response::not_permitted(format!("The registry cannot assign new ids: {reason}.")));
         }
         let (mut highest, mut records) = (self.image.highest_id(context), Vec::new());
         let stop = self.settings.forced_stop_ms.map(|ms| digest(&format!("forced stop at {ms}")));
@@ -195,7 +199,7 @@ fn printed(sought: &Sought<'_>) -> Result<Definition, Response> {
     let text = sought.schema().map(|_| sought.printed.clone().unwrap_or_default())?;
     if text.len() > TEXT_BYTES_MAX {
         return Err(Response::invalid_schema(format!(
-            "as the registry prints it, it has more than {TEXT_BYTES_MAX} bytes"
+            "after formatting by the registry, the schema is larger than {TEXT_BYTES_MAX} bytes"
         )));
     }
     Ok(Definition { text, ..sought.definition.clone() })

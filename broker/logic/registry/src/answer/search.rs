@@ -111,8 +111,8 @@ impl<'a> Call<'a> {
             }
         }
         Err(Response::invalid_schema(format!(
-            "the name {:?} is invalid: use letters, digits and _, and no digit first. To allow it, set validateNewSchemas \
-             to false in the config of the subject or the registry",
+            "the name {:?} is invalid: use letters, digits and _, and do not start with a digit. To allow it, set \
+             validateNewSchemas to false in the config of the subject or the registry",
             format!("{:.100}", new.first().unwrap_or(&""))
         )))
     }

@@ -196,7 +196,7 @@ impl<'a> Call<'a> {
         let begins_import = mode == IMPORT && self.mode(scope) != IMPORT && !self.request.has("force");
         if begins_import && self.image.within(scope).any(|version| !version.is_deleted) {
             return Err(Response::not_permitted(
-                "Cannot import since found existing subjects. Set force=true to import beside them.",
+                "Cannot import since found existing subjects. Set force=true to import anyway.",
             ));
         }
         Ok(Json::String(mode))

@@ -86,7 +86,7 @@ impl Image {
             self.checks.shared_guids.iter().filter(|guid| self.with_guid(**guid).any(|version| !version.is_deleted));
         let shared_guids = guids.filter_map(|guid| {
             let [one, other] = self.rivals_for(*guid)?.map(named);
-            Some(format!("{} names {one}, and {other}", digest_text(*guid).as_str()?))
+            Some(format!("{} is the GUID of both {one} and {other}", digest_text(*guid).as_str()?))
         });
         let unloadable = self.checks.flaws.iter().filter_map(|(place, flaw)| {
             self.version(place)

@@ -55,7 +55,8 @@ impl fmt::Display for Unparsed {
         out.write_str(match self {
             Self::Invalid(reason) => reason,
             Self::NoMemory => {
-                "with its references, it needs more memory than the registry has. Make it smaller, or give the broker more memory"
+                "with its references, the schema needs more memory than the registry has. Make it smaller, or give the \
+                 broker more memory"
             }
         })
     }
@@ -127,7 +128,7 @@ impl Image {
         depth: usize,
         referred: &mut Referred<'a>,
     ) -> Result<usize, String> {
-        let too_deep = || format!("its references form a circle, or a chain of more than {DEPTH_MAX}");
+        let too_deep = || format!("its references form a cycle, or a chain of more than {DEPTH_MAX} schemas");
         if depth > DEPTH_MAX {
             return Err(too_deep());
         }
@@ -136,7 +137,7 @@ impl Image {
             let target = link.target(subject);
             let version = self.version(&target).ok_or_else(|| {
                 format!(
-                    "the reference '{}' names version {} of the subject '{}', which does not exist",
+                    "the reference '{}' points to version {} of the subject '{}', which does not exist",
                     link.name, target.1, target.0
                 )
             })?;

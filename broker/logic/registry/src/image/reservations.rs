@@ -123,8 +123,9 @@ impl Image {
     pub fn lost_ids(&self) -> Option<String> {
         (self.log_start > self.skip.map_or(0, |skip| skip.log_start)).then(|| {
             format!(
-                "the first {} records of its topic are deleted, and records may use the ids that they had. Import the \
-                 schemas that you still have with their ids, and then send POST /ids/skip to continue above the lost ids",
+                "the first {} records of the registry's topic were deleted, and existing records may still use the \
+                 lost schema ids. Import the schemas that you still have with their ids, and then send POST /ids/skip \
+                 to continue above the lost ids",
                 self.log_start
             )
         })
@@ -140,7 +141,7 @@ impl Image {
         let lost = i32::try_from(self.log_start).unwrap_or(i32::MAX).saturating_add(SKIPPED_IDS);
         let highest = given.unwrap_or(known.saturating_add(lost));
         if !(0..=SKIPPED_ID_MAX).contains(&highest) {
-            return Err(format!("Send a highestId from 0 to {SKIPPED_ID_MAX}, above which many ids were never used."));
+            return Err(format!("highestId must be from 0 to {SKIPPED_ID_MAX}, so that ids remain for new schemas."));
         }
         let value =
             object([("logStartOffset", self.log_start.into()), ("highestId", number(highest)), ("ts", now_ms.into())]);

@@ -131,7 +131,7 @@ fn references_in_circles_chains_and_diamonds_take_bounded_work() {
     for (subject, version) in [("circle", 1), ("chain", 100)] {
         let response =
             registry.call("POST /subjects/s/versions", &body("{}", &json(&reference("r", subject, version))));
-        assert!(response.body.contains("a circle, or a chain of more than 64"), "{}", response.body);
+        assert!(response.body.contains("a cycle, or a chain of more than 64"), "{}", response.body);
     }
     registry.register("s", &body("{}", &json(&reference("r", "chain", 64))), 1001);
 }

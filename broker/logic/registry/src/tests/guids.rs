@@ -83,8 +83,9 @@ fn an_old_guid_of_two_schemas_is_refused_and_listed() {
     registry.check_field("POST /subjects/:.prod:order/versions", &imported, "guid", &guid);
     registry.call("DELETE /mode/:.prod:", "");
     registry.check(&format!("GET /schemas/guids/{guid}"), "", "40901");
-    let line =
-        format!("{guid} names version 1 of :.dev:order with the id 2, and version 1 of :.prod:order with the id 2");
+    let line = format!(
+        "{guid} is the GUID of both version 1 of :.dev:order with the id 2 and version 1 of :.prod:order with the id 2"
+    );
     assert_eq!(registry.notes().shared_guids, [line]);
 
     // The doctor's cure.

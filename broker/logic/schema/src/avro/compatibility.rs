@@ -110,7 +110,7 @@ impl Comparison<'_> {
             (Kind::Fixed(size), Kind::Fixed(written)) => {
                 causes.extend(self.names(reader, writer)?);
                 if size != written {
-                    let message = format!("the reader has {size} bytes, and the writer {written}: keep the size");
+                    let message = format!("the reader has {size} bytes, but the writer has {written}: keep the size");
                     causes.push(rule("FIXED_SIZE_MISMATCH", message));
                 }
             }
@@ -184,8 +184,8 @@ impl Comparison<'_> {
                 }
                 (None, _) => field.default.is_none().then(|| {
                     let message = format!(
-                        "the reader's field {name} has no default, and the writer lacks it: give the field a default, \
-                         or an alias if it was renamed"
+                        "the reader's field {name} has no default, and the writer does not have the field: give the \
+                         field a default, or an alias if it was renamed"
                     );
                     Cause::Rule("READER_FIELD_MISSING_DEFAULT_VALUE", message)
                 }),
@@ -216,7 +216,8 @@ impl Comparison<'_> {
             rule: "TOO_COMPLEX",
             path: String::new(),
             message:
-                "the reader and the writer are too complex to compare: simplify them, or set the compatibility NONE"
+                "the reader and the writer are too complex to compare: simplify them, or set the compatibility level \
+                 to NONE"
                     .to_owned(),
         })
     }
@@ -254,7 +255,8 @@ fn missing_symbols(symbols: &[String], written: &[String]) -> Option<(String, Ca
     (!missing.is_empty()).then(|| {
         let missing = clipped(&missing[..missing.len().min(50)].join(", "));
         let message = format!(
-            "the reader's enum lacks the writer's {missing}: keep all symbols, or give the reader's enum a default"
+            "the reader's enum does not have the writer's {missing}: keep all symbols, or give the reader's enum a \
+             default"
         );
         rule("MISSING_ENUM_SYMBOLS", message)
     })

@@ -242,7 +242,10 @@ impl Parser {
             self.invalid_names.insert(name.to_owned());
             return Ok(());
         }
-        Err(format!("the name {:?} is invalid: use letters, digits and _, and no digit first", clipped(name)))
+        Err(format!(
+            "the name {:?} is invalid: use letters, digits and _, and do not start with a digit",
+            clipped(name)
+        ))
     }
 }
 

@@ -333,7 +333,12 @@ fn simple_rule(rule: &Rule, facts: &Facts<'_>) -> Option<(&'static str, String)>
             let name = if written & types == 0 { "TYPE_CHANGED" } else { "TYPE_NARROWED" };
             (written & !types != 0).then(|| {
                 let (written, read) = (type_names(written), type_names(*types));
-                (name, format!("the writer allows {written}, but the reader {read}: give the reader the writer's type"))
+                (
+                    name,
+                    format!(
+                        "the writer allows {written}, but the reader allows {read}: give the reader the writer's type"
+                    ),
+                )
             })
         }
         Rule::Enum(values) => {
@@ -381,7 +386,10 @@ fn limit_rule(bound: &Bound, limit: &Decimal, facts: &Facts<'_>) -> Option<(&'st
     let name = bound.rules[usize::from(looser.is_some())];
     let (keyword, written) = (bound.keyword, looser.as_deref().unwrap_or("no such limit"));
     let cure = if looser.is_some() { "widen or remove" } else { "remove" };
-    Some((name, format!("the reader has \"{keyword}\": {limit}, and the writer {written}: {cure} the reader's limit")))
+    Some((
+        name,
+        format!("the reader has \"{keyword}\": {limit}, but the writer has {written}: {cure} the reader's limit"),
+    ))
 }
 
 fn problem(rule: &'static str, message: String) -> Vec<Incompatibility> {

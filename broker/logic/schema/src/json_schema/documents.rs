@@ -55,7 +55,7 @@ impl<'a> Documents<'a> {
 
             for Reference { name, schema } in references {
                 let Parsed::Json(schema) = &schema.0 else {
-                    return Err(Error(format!("the reference {name} is no JSON Schema")));
+                    return Err(Error(format!("the reference {name} is not a JSON Schema")));
                 };
                 let name = split(name).0;
                 let number = *numbers.entry(&raw const schema.document).or_insert_with(|| {

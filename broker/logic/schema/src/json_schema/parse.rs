@@ -51,7 +51,7 @@ pub(super) fn nodes(root: &Json, references: &[Reference], origin: Origin) -> Re
     let target = |id: &Id| if let [Rule::Also(target)] = nodes[*id][..] { Some(target) } else { None };
     let is_endless = |id| std::iter::successors(Some(id), target).nth(DEPTH_MAX).is_some();
     if origin != Origin::Stored && (0..used).any(is_endless) {
-        return Err(Error(format!("a $ref leads in a circle, or through more than {DEPTH_MAX} others")));
+        return Err(Error(format!("$refs form a cycle, or a chain of more than {DEPTH_MAX} references")));
     }
     Ok((nodes, parser.documents.bytes))
 }
@@ -258,8 +258,8 @@ impl<'a> Parser<'a> {
         match self.documents.resolve(object, target)?.and_then(|place| self.schema(place)) {
             Some(id) => Ok(Rule::Also(id)),
             None if self.is_strict(object) && self.is_used => Err(Error(format!(
-                "the $ref \"{}\" names no schema in this document or its references. Nothing is fetched: register \
-                 another document under a subject, and add it to \"references\" with that name",
+                "the $ref \"{}\" matches no schema in this document or its references. The registry does not download \
+                 schemas: register the other document under a subject, and add it to \"references\" with that name",
                 short(target)
             ))),
             None => Ok(Rule::Unresolved(target.to_owned())),

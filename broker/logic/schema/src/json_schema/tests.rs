@@ -142,9 +142,9 @@ fn an_invalid_schema_is_refused_only_when_it_is_new() {
         {'multipleOf':0} | above 0
         {'oneOf':[]} | not empty
         {'$schema':'http://json-schema.org/draft-07/schema#','exclusiveMinimum':true} | a number
-        {'$ref':'#/definitions/missing'} | names no schema
-        {'$ref':'https://example.invalid/a.json'} | Nothing is fetched
-        {'$ref':'#/$defs/a','$defs':{'a':{'$ref':'#'}}} | circle";
+        {'$ref':'#/definitions/missing'} | matches no schema
+        {'$ref':'https://example.invalid/a.json'} | does not download
+        {'$ref':'#/$defs/a','$defs':{'a':{'$ref':'#'}}} | cycle";
     for row in rows(table) {
         let error = parse(row[0], &[], Origin::New).unwrap_err().0;
         assert!(error.contains(row[1]), "{row:?}: {error}");
@@ -197,12 +197,12 @@ fn encode_refuses_only_what_certainly_breaks_the_schema() {
     let table = "
         {'id':1.0,'x-1':0,'name':'éé','not':'a','lines':[null,{'price':0.07}]} |
         [] | the value must be object, not array
-        {} | the value lacks the required property 'id'
+        {} | the value is missing the required property 'id'
         {'id':0} | id breaks 'minimum': 1
-        {'id':1,'x-y':0} | x-y is no property that the schema allows
+        {'id':1,'x-y':0} | x-y is not a property that the schema allows
         {'id':1,'state':'old'} | state must be one of ['new', 'paid']
         {'id':1,'name':'abc'} | name breaks 'maxLength': 2
-        {'id':1,'lines':[1,1.0]} | lines must not have an item twice
+        {'id':1,'lines':[1,1.0]} | lines must not have duplicate items
         {'id':1,'lines':[null,{'price':0.075}]} | lines[1].price must be a multiple of 0.01";
     for row in rows(table) {
         assert_eq!(refusal(&order, row[0]), row[1]);

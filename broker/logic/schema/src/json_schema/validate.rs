@@ -141,7 +141,7 @@ impl<'a> Validator<'a> {
                     for id in self.schemas_of(properties, name)? {
                         if let Some(mut breach) = self.breach(nodes, id, member)? {
                             if id == NOTHING {
-                                "is no property that the schema allows".clone_into(&mut breach.reason);
+                                "is not a property that the schema allows".clone_into(&mut breach.reason);
                             }
                             return self.below(name, breach);
                         }
@@ -209,12 +209,12 @@ impl<'a> Validator<'a> {
             }
             (Rule::UniqueItems, Json::Array(items)) => {
                 let keys: BTreeSet<String> = items.iter().map(|item| self.key(item)).collect::<Result<_, _>>()?;
-                (keys.len() < items.len()).then(|| "must not have an item twice".to_owned())
+                (keys.len() < items.len()).then(|| "must not have duplicate items".to_owned())
             }
             (Rule::Required(required), _) => {
                 let names = self.names(value)?;
                 let missing = required.iter().find(|name| !names.contains(name.as_str()));
-                missing.map(|name| format!("lacks the required property \"{}\"", short(name)))
+                missing.map(|name| format!("is missing the required property \"{}\"", short(name)))
             }
             (Rule::Unresolved(_) | Rule::Unchecked, _) => {
                 self.doubts += 1;

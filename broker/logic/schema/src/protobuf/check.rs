@@ -57,7 +57,11 @@ fn check_message<'a>(file: &'a File, message: &'a Message) -> Result<(), Fault<'
 
 fn check_field<'a>(file: &File, field: &'a Field) -> Result<(), Fault<'a>> {
     let name = &field.name;
-    require(!(19_000..20_000).contains(&field.number), name, "has a number of 19000 to 19999, which Protobuf keeps")?;
+    require(
+        !(19_000..20_000).contains(&field.number),
+        name,
+        "has a number from 19000 to 19999, which Protobuf reserves",
+    )?;
     require(!file.is_proto3() || field.label != Label::Required, name, "cannot be required in proto3")?;
     let may_have_default = !file.is_proto3() && !field.is_repeated() && field.features.presence != Presence::Implicit;
     require(
@@ -84,8 +88,9 @@ fn check_field<'a>(file: &File, field: &'a Field) -> Result<(), Fault<'a>> {
 /// Refuses a misspelled feature, because it would leave the encoding at its default.
 fn check_features<'a>(file: &File, name: &'a str, options: &Options) -> Result<(), Fault<'a>> {
     let unknown = options.list.iter().find(|(path, value)| file.has_edition() && features::is_unknown(path, value));
-    unknown
-        .map_or(Ok(()), |(path, value)| Err((name, format!("has {} = {value}, which is no feature", path.join(".")))))
+    unknown.map_or(Ok(()), |(path, value)| {
+        Err((name, format!("has {} = {value}, which is not a valid feature", path.join("."))))
+    })
 }
 
 fn check_enum<'a>(file: &File, declared: &'a Enum) -> Result<(), Fault<'a>> {

@@ -17,7 +17,8 @@ pub(super) fn problems(reader: &Unit, writer: &Unit) -> Vec<Incompatibility> {
     let (ours, theirs) = (reader.file.package(), writer.file.package());
     if ours != theirs {
         let message = format!(
-            "the reader has the package \"{ours}\", and the writer \"{theirs}\": keep the package, or use a new subject"
+            "the reader has the package \"{ours}\", but the writer has \"{theirs}\": keep the package, or use a new \
+             subject"
         );
         return vec![Incompatibility { rule: "PACKAGE_CHANGED", path: String::new(), message }];
     }
@@ -27,7 +28,10 @@ pub(super) fn problems(reader: &Unit, writer: &Unit) -> Vec<Incompatibility> {
         match reader.message_named(&message.full_name) {
             Some(ours) => comparison.add(ours, Type { unit: writer, message }),
             None => comparison.report("MESSAGE_REMOVED", &message.full_name, "", |path| {
-                format!("the writer has the message {path}, and the reader lacks it: keep the message, even if no field uses it")
+                format!(
+                    "the writer has the message {path}, but the reader does not: keep the message, even if no field \
+                     uses it"
+                )
             }),
         }
     }

@@ -102,7 +102,7 @@ impl<'a> Lexer<'a> {
     pub(super) fn integer(&mut self) -> Result<i32, Error> {
         let start = *self;
         let number = self.word().ok().and_then(|word| decimal(&word).parse().ok());
-        number.ok_or_else(|| start.error("expected an integer of 32 bits"))
+        number.ok_or_else(|| start.error("expected a 32-bit integer"))
     }
 
     /// A number or an identifier, with its sign.
@@ -142,7 +142,7 @@ impl<'a> Lexer<'a> {
                 is_escaped = byte == b'\\' && !is_escaped;
                 is_end
             });
-            let length = length.ok_or_else(|| self.error("the string has no end"))?;
+            let length = length.ok_or_else(|| self.error("the string is not terminated"))?;
             let part = unescape(&self.rest.as_bytes()[1..=length]);
             bytes.extend(part.ok_or_else(|| self.error("the string has an invalid escape sequence"))?);
             self.advance(length + 2);

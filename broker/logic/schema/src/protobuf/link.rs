@@ -150,7 +150,9 @@ fn check_groups(file: &File) -> Result<(), Error> {
             });
             if !is_valid || message.is_map_entry {
                 let name = join(&message.full_name, &field.name);
-                return Err(Error(format!("the group {name} needs a message of its own beside it, with its name")));
+                return Err(Error(format!(
+                    "the group {name} needs its own message with the same name in the same scope"
+                )));
             }
         }
     }

@@ -139,20 +139,21 @@ impl Condition {
         let words = words.trim();
         let Some((_, [name, operator, text])) = CONDITION.captures(words).map(|found| found.extract()) else {
             return Err(format!(
-                "\"{words}\" is no condition, {EXAMPLE}. Put a value with \"and\" or \"or\" in quotes."
+                "\"{words}\" is not a condition, {EXAMPLE}. Put a value with \"and\" or \"or\" in quotes."
             ));
         };
         let (name, text) = (name.trim(), text.trim());
         let path =
             name.strip_prefix("$.").or_else(|| name.strip_prefix('$').filter(|it| it.starts_with('['))).unwrap_or(name);
         if !PATH.is_match(path) {
-            return Err(format!("\"{name}\" is no path, such as items[0].sku. Conditions have no parentheses."));
+            return Err(format!("\"{name}\" is not a path, such as items[0].sku. Parentheses are not supported."));
         }
 
         let json = serde_json::from_str::<Value>(text).ok();
         if json.is_none() && DOUBTFUL.is_match(text) {
             return Err(format!(
-                "The value of \"{words}\" is unclear. Put it in double quotes, and join conditions with and or or."
+                "The value of \"{words}\" is ambiguous. Put it in double quotes, and join conditions with \"and\" or \
+                 \"or\"."
             ));
         }
         let operator = match operator {

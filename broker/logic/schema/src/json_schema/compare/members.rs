@@ -140,8 +140,8 @@ impl<'a> Comparison<'a> {
         let facts = self.with(facts.clone(), &facts.rules.iter().filter_map(same).collect::<Vec<_>>())?;
         let Some(first) = self.node(reader, &facts)?.into_iter().next() else { return Ok(Vec::new()) };
         let message = format!(
-            "the reader asks more than the writer of an object with this property ({} at \"{}\"): remove or widen the \
-             reader's dependency",
+            "the reader is stricter than the writer for an object with this property ({} at \"{}\"): remove or widen \
+             the reader's dependency",
             first.rule,
             short(&first.path)
         );

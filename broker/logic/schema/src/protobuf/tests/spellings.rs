@@ -28,7 +28,7 @@ fn a_stored_text_keeps_the_message_indexes_of_the_client_that_sent_it() {
     let new = stored(&parse(&shorthand, &[]).unwrap().text(false));
     refused(
         new.decode(second),
-        "is Event.Paid if its writer has counted the entries of maps, and otherwise Event.Refunded",
+        "is Event.Paid if its writer counts map entries in the message indexes, and otherwise Event.Refunded",
     );
     assert_eq!(decoded(&new, b"\x04\0\0\x08\x07"), r#"{"cents":7}"#);
     assert_eq!(decoded(&new, b"\x04\0\x04\x08\x07"), r#"{"back":7}"#);
@@ -92,7 +92,7 @@ fn the_records_of_groups_and_editions_decode_and_encode_to_the_same_bytes() {
         assert_eq!(schema.encode(&json, Some(name)).unwrap(), record(name), "{name}");
     }
     refused(of_2023.encode(&Json::Object(Vec::new()), None), "field sku: it is required");
-    refused(groups.decode(b"\0\x0b\x12\x01a\x14"), "another number");
+    refused(groups.decode(b"\0\x0b\x12\x01a\x14"), "a different field number");
     refused(groups.decode(&[&[0][..], &b"\x0b".repeat(100_000)].concat()), "ends inside");
 }
 
@@ -119,8 +119,8 @@ fn an_edition_refuses_what_protoc_refuses() {
         ("message A { repeated int32 a = 1 [packed = true]; }", "in place of packed"),
         ("message A { repeated int32 a = 1 [features.field_presence = IMPLICIT]; }", "cannot choose its presence"),
         ("message A { int32 a = 1 [features.field_presence = IMPLICIT, default = 1]; }", "cannot have a default"),
-        ("option features.message_encoding = DELIMTED;", "no feature"),
-        ("message A { int32 a = 1 [features = { presence: IMPLICIT }]; }", "no feature"),
+        ("option features.message_encoding = DELIMTED;", "not a valid feature"),
+        ("message A { int32 a = 1 [features = { presence: IMPLICIT }]; }", "not a valid feature"),
         ("enum E { X = 1; }", "must begin with the value 0"),
         ("import option 'a.proto';", "needs the edition 2024"),
         ("export message A {}", "expected a message"),
