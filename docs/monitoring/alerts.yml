@@ -8,49 +8,49 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot reach {{ $labels.instance }}."
-          action: "Read the end of the node's log, and start it again. Stop no other node meanwhile."
+          action: "Read the end of the node's log, and start the node again. Do not stop another node until it is back."
       - alert: MilenaNoActiveController
         expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The quorum has no leader, so no topic or partition leader can change."
-          action: "Start voters until a majority of them runs. docs/recovery.md says how to recover if their disks are lost."
+          summary: "There is no active controller, so topics cannot be changed and partitions cannot get new leaders."
+          action: "Start controllers until a majority of the voters is running. If their disks are lost, follow docs/recovery.md."
       - alert: MilenaPartitionsOffline
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader."
-          action: "milena topics --describe --unavailable-partitions names their replicas. Start one of these brokers."
+          action: "Run milena topics --describe --unavailable-partitions, and start a broker that has a replica."
       - alert: MilenaBelowMinIsr
         expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions refuse producers with acks=all."
-          action: "milena topics --describe --under-min-isr-partitions names the missing replicas. Start their brokers."
+          summary: "{{ $value }} partitions have too few in-sync replicas, and reject producers with acks=all."
+          action: "Run milena topics --describe --under-min-isr-partitions, and start the brokers that are missing from the ISR."
       - alert: MilenaUnderReplicated
         expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions have a replica that is not in sync."
-          action: "milena doctor names the broker. Start it, or check its disk and its network."
+          action: "Run milena doctor to find the broker. Start that broker, or check its disk and its network."
       - alert: MilenaUncleanElection
         expr: max by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m])) > 0
         for: 0m
         labels: {severity: warning}
         annotations:
           summary: "A replica that was not in sync has become a leader. Records may be lost."
-          action: "Find out whether producers must send again. Set unclean.leader.election.enable=false where a loss is worse than a pause."
+          action: "Find out whether producers must resend records. Set unclean.leader.election.enable=false for topics where data loss is worse than downtime."
       - alert: MilenaLogDirOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "A log dir of {{ $labels.instance }} has failed."
-          action: "The node's log names the error. Repair or replace the disk, and restart the node (docs/recovery.md)."
+          action: "The node's log has the error. Repair or replace the disk, and restart the node (docs/recovery.md)."
       - alert: MilenaDiskAlmostFull
         expr: milena_log_dir_free_bytes / milena_log_dir_capacity_bytes < 0.1
         for: 5m
@@ -63,22 +63,22 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot use the store of tiered storage. Old records are unreadable, and the disks fill."
-          action: "milena doctor names the cause: a wrong key, a missing bucket, or no answer (docs/tiering.md)."
+          summary: "{{ $labels.instance }} cannot use remote storage. Remote records cannot be read, and the local disks are filling up."
+          action: "Run milena doctor to see the cause: wrong credentials, a missing bucket, or no response (docs/tiering.md)."
       - alert: MilenaPartitionUnsound
         expr: milena_unsound_partitions > 0
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions on {{ $labels.instance }} have damage that is not healed, or replicas that differ."
-          action: "milena doctor names each partition and the offsets (docs/scrubbing.md)."
+          summary: "{{ $value }} partitions on {{ $labels.instance }} have unrepaired corruption, or replicas that differ."
+          action: "Run milena doctor to see the partitions, the offsets and the repair steps (docs/scrubbing.md)."
       - alert: MilenaDiskNeedsRepairs
         expr: milena_log_dir_recent_repairs >= 3
         for: 0m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} has needed {{ $value }} repairs in 30 days."
-          action: "Check the disk, its controller and the memory, and replace what is faulty (docs/scrubbing.md)."
+          action: "Check the disk, the disk controller and the machine's memory, and replace the faulty part (docs/scrubbing.md)."
       - alert: MilenaCertificateExpires
         expr: milena_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
@@ -91,47 +91,47 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Clients are refused again and again ({{ $labels.kind }})."
-          action: "milena doctor and the console's page of clients name each client and the reason."
+          summary: "Brokers keep rejecting clients ({{ $labels.kind }})."
+          action: "Run milena doctor, or open the console's Clients page, to see each client and the reason."
       - alert: MilenaGroupFallsBehind
         expr: kafka_consumergroup_lag_sum > 10000 and delta(kafka_consumergroup_lag_sum[10m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The lag of {{ $labels.consumergroup }} on {{ $labels.topic }} is {{ $value }} and grows."
-          action: "milena consumer-groups --describe (or share-groups, or streams-groups) shows whether the group has members. Start or add consumers before retention deletes the records."
+          summary: "The lag of {{ $labels.consumergroup }} on {{ $labels.topic }} is {{ $value }} and growing."
+          action: "Run milena consumer-groups --describe (or share-groups, or streams-groups) to see whether the group has members. Start or add consumers before retention deletes the records."
       - alert: MilenaMirrorFailed
         expr: max by (job, mirror) (milena_mirror_topics{state="FAILED"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} topics of the mirror {{ $labels.mirror }} have failed, and are no longer copied."
-          action: "milena doctor names each topic and the reason (docs/mirroring.md)."
+          action: "Run milena doctor to see each topic and the reason (docs/mirroring.md)."
       - alert: MilenaMirrorLateRecords
         expr: sum by (job, mirror, topic) (milena_mirror_late_records) > 0
         for: 0m
         labels: {severity: critical}
         annotations:
-          summary: "The source of the mirror {{ $labels.mirror }} has {{ $value }} records in {{ $labels.topic }} beyond the cut-over."
-          action: "Find the producer that still writes to the source, and move it. Send these records again if they matter."
+          summary: "The source of the mirror {{ $labels.mirror }} received {{ $value }} records in {{ $labels.topic }} after the cutover."
+          action: "Find the producer that still writes to the source, and point it at this cluster. Send these records again if you need them."
       - alert: MilenaMirrorTrouble
         expr: sum by (job, mirror) (milena_mirror_troubles) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The mirror {{ $labels.mirror }} cannot copy everything."
-          action: "milena doctor names the cause, such as no connection, a wrong password or a missing ACL."
+          summary: "The mirror {{ $labels.mirror }} gets errors while it copies from the source cluster."
+          action: "Run milena doctor to see the cause, such as a lost connection, a wrong password or a missing ACL."
       - alert: MilenaMirrorLagUnknown
         expr: sum by (job, mirror) (milena_mirror_unknown_lag_partitions) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The mirror {{ $labels.mirror }} does not know the lag of {{ $value }} partitions."
-          action: "Check that the source runs, and that every broker here reaches its brokers."
+          action: "Check that the source cluster is running, and that every broker of this cluster can reach the source brokers."
       - alert: MilenaMirrorFallsBehind
         expr: max by (job, mirror, topic) (milena_mirror_lag_seconds) > 300
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The mirror {{ $labels.mirror }} is {{ $value }} seconds behind in {{ $labels.topic }}."
-          action: "Wait if this is the first copy. Otherwise resume the topic, or raise the mirror's throttled rate, its fetchers or its quota at the source."
+          action: "Wait if this is the initial copy. Otherwise resume the topic if it is paused, or raise the mirror's throttled rate, its fetchers or its quota at the source."

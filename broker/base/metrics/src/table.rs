@@ -102,16 +102,17 @@ metrics! {
         "Bytes of records sent to consumers.";
     PRODUCE_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalproducerequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalProduceRequestsPerSec" "Count")
-        "Appends that producers and coordinators have asked for.";
+        "Appends requested by producers and coordinators.";
     FAILED_PRODUCE_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedProduceRequestsPerSec" "Count")
-        "Partitions whose records were invalid, out of sequence or short of replicas.";
+        "Appends that failed because of invalid records, a wrong sequence number or too few replicas.";
     FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalFetchRequestsPerSec" "Count")
-        "Partitions in Fetch requests. One without records is counted up to 5 seconds late, or not at all if its session ends.";
+        "Partitions in Fetch requests. An idle partition is counted up to 5 seconds late, or never if its fetch \
+         session ends.";
     FAILED_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedFetchRequestsPerSec" "Count")
-        "Partitions whose storage failed in a Fetch.";
+        "Partitions in Fetch requests that failed with a storage error.";
     REPLICATION_BYTES_IN: Counter "kafka_server_brokertopicmetrics_replicationbytesin_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=ReplicationBytesInPerSec" "Count")
         "Bytes appended as a follower.";
@@ -122,32 +123,32 @@ metrics! {
     // Requests and connections.
     REQUESTS: Counter "kafka_network_requestmetrics_requests_total" [request version]
         ("kafka.network:type=RequestMetrics,name=RequestsPerSec" "Count")
-        "Answered requests.";
+        "Completed requests.";
     ERRORS: Counter "kafka_network_requestmetrics_errors_total" [request error]
         ("kafka.network:type=RequestMetrics,name=ErrorsPerSec" "Count")
-        "Error codes in answers. NONE counts answers without one.";
+        "Error codes in responses. NONE counts responses without an error.";
     REQUEST_TIME: Gauge "kafka_network_requestmetrics_totaltimems" [request]
         ("kafka.network:type=RequestMetrics,name=TotalTimeMs" "Count")
-        "Milliseconds from a request to its sent answer, in the last minute.";
+        "Milliseconds from receiving a request to sending its response, in the last minute.";
     REQUEST_DURATION: Histogram "milena_request_duration_seconds" [request]
-        "Time from a request to its sent answer.";
+        "Time from receiving a request to sending its response.";
     REQUEST_MEMORY: Gauge "milena_request_memory_bytes" []
-        "Memory that large requests and unsent answers hold.";
+        "Memory used by large requests and unsent responses.";
     CONNECTIONS: Gauge "kafka_server_socket_server_metrics_connection_count" [listener networkProcessor]
         ("kafka.server:type=socket-server-metrics" "connection-count")
         "Open connections.";
     CLIENT_SOFTWARE: Gauge "milena_client_connections" [software]
         "Open connections by client library; at most 100 libraries.";
     REFUSALS: Counter "milena_refusals_total" [kind]
-        "Refused logins, operations, connections and requests.";
+        "Rejected logins, operations, connections and requests.";
     CERTIFICATE_EXPIRY: Gauge "milena_certificate_expiry_timestamp_seconds" [listener]
         "When the certificate of a listener expires.";
     NETWORK_IDLE: Gauge "kafka_network_socketserver_networkprocessoravgidle_percent" []
         ("kafka.network:type=SocketServer,name=NetworkProcessorAvgIdlePercent" "Value")
-        "Idle share of the threads that serve connections, from 0 to 1.";
+        "Fraction of time that the network threads are idle, from 0 to 1.";
     HANDLER_IDLE: Gauge "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent" []
         ("kafka.server:type=KafkaRequestHandlerPool,name=RequestHandlerAvgIdlePercent" "MeanRate")
-        "The same share: these threads also handle the requests.";
+        "Fraction of time that the network threads, which also handle requests, are idle, from 0 to 1.";
 
     // The replicas of this broker.
     PARTITION_COUNT: Gauge "kafka_server_replicamanager_partitioncount" []
@@ -155,31 +156,31 @@ metrics! {
         "Replicas on this broker.";
     LEADER_COUNT: Gauge "kafka_server_replicamanager_leadercount" []
         ("kafka.server:type=ReplicaManager,name=LeaderCount" "Value")
-        "Partitions that it leads.";
+        "Partitions that this broker leads.";
     UNDER_REPLICATED_COUNT: Gauge "kafka_server_replicamanager_underreplicatedpartitions" []
         ("kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions" "Value")
-        "Led partitions with a replica that is not in sync.";
+        "Partitions that this broker leads and that have an out-of-sync replica.";
     UNDER_MIN_ISR_COUNT: Gauge "kafka_server_replicamanager_underminisrpartitioncount" []
         ("kafka.server:type=ReplicaManager,name=UnderMinIsrPartitionCount" "Value")
-        "Led partitions below min.insync.replicas.";
+        "Partitions that this broker leads and whose ISR is smaller than min.insync.replicas.";
     AT_MIN_ISR_COUNT: Gauge "kafka_server_replicamanager_atminisrpartitioncount" []
         ("kafka.server:type=ReplicaManager,name=AtMinIsrPartitionCount" "Value")
-        "Led partitions at min.insync.replicas.";
+        "Partitions that this broker leads and whose ISR size equals min.insync.replicas.";
     REASSIGNING_COUNT: Gauge "kafka_server_replicamanager_reassigningpartitions" []
         ("kafka.server:type=ReplicaManager,name=ReassigningPartitions" "Value")
-        "Led partitions that are being reassigned.";
+        "Partitions that this broker leads and that are being reassigned.";
     OFFLINE_REPLICA_COUNT: Gauge "kafka_server_replicamanager_offlinereplicacount" []
         ("kafka.server:type=ReplicaManager,name=OfflineReplicaCount" "Value")
         "Replicas on this broker that have failed.";
     ISR_SHRINKS: Counter "kafka_server_replicamanager_isrshrinks_total" []
         ("kafka.server:type=ReplicaManager,name=IsrShrinksPerSec" "Count")
-        "Times that a led partition lost an in-sync replica.";
+        "ISR shrinks of the partitions that this broker leads.";
     ISR_EXPANDS: Counter "kafka_server_replicamanager_isrexpands_total" []
         ("kafka.server:type=ReplicaManager,name=IsrExpandsPerSec" "Count")
-        "Times that a led partition gained one.";
+        "ISR expansions of the partitions that this broker leads.";
     FOLLOWER_LAG: Gauge "kafka_server_replicafetchermanager_maxlag" [clientId]
         ("kafka.server:type=ReplicaFetcherManager,name=MaxLag" "Value")
-        "Most committed records that a follower here lacks.";
+        "Largest lag of a follower on this broker, in committed records.";
 
     // Single replicas.
     REPLICAS: Gauge "kafka_cluster_partition_replicascount" [topic partition]
@@ -199,16 +200,16 @@ metrics! {
         "In-sync replicas of a partition; 0 on a follower.";
     STABLE_OFFSET_LAG: Gauge "kafka_cluster_partition_laststableoffsetlag" [topic partition]
         ("kafka.cluster:type=Partition,name=LastStableOffsetLag" "Value")
-        "Offsets that open transactions hold back.";
+        "Offsets between the last stable offset and the high watermark, caused by open transactions.";
     LOG_SIZE: Gauge "kafka_log_log_size" [topic partition]
         ("kafka.log:type=Log,name=Size" "Value")
-        "Bytes of a replica.";
+        "Size of a replica in bytes.";
     LOG_START: Gauge "kafka_log_log_logstartoffset" [topic partition]
         ("kafka.log:type=Log,name=LogStartOffset" "Value")
-        "First offset of a replica.";
+        "Log start offset of a replica.";
     LOG_END: Gauge "kafka_log_log_logendoffset" [topic partition]
         ("kafka.log:type=Log,name=LogEndOffset" "Value")
-        "Next offset of a replica.";
+        "Log end offset of a replica.";
     TOPIC_SIZE: Gauge "milena_topic_size_bytes" [topic]
         "Bytes of a topic's replicas on this broker.";
 
@@ -219,30 +220,31 @@ metrics! {
     DISK_FREE: Gauge "milena_log_dir_free_bytes" [path]
         "Free space on the disk of a log dir.";
     DISK_SIZE: Gauge "milena_log_dir_capacity_bytes" [path]
-        "Size of that disk.";
+        "Size of the disk of a log dir.";
     ASIDE: Gauge "milena_log_dir_aside_bytes" [path]
-        "Bytes that lie aside in a log dir, until an operator removes them.";
+        "Quarantined bytes in a log dir. They stay until an operator removes them.";
     RECENT_REPAIRS: Gauge "milena_log_dir_recent_repairs" [path]
         "Repairs of corrupt or missing segments in a log dir in the last 30 days.";
     REPAIRS: Counter "milena_repairs_total" []
         "Repairs of segments, rebuilds of logs, and tiered segments that were uploaded again.";
     SCRUB_BYTES: Counter "milena_scrub_read_bytes_total" []
-        "Bytes that scrubs, repairs and the checks of old logs have read.";
+        "Bytes read by scrubs (integrity checks), repairs and checks of old logs.";
     UNSOUND_PARTITIONS: Gauge "milena_unsound_partitions" []
-        "Partitions with damage on this broker, and led partitions whose replicas or tier are damaged or differ.";
+        "Partitions that are corrupt on this broker, or that it leads and whose replicas or remote storage are corrupt \
+         or differ.";
     VERIFIED: Gauge "milena_partition_verified_timestamp_seconds" [topic partition]
-        "When all replicas of a led partition were last found equal. Absent before the first time.";
+        "When the leader last found all replicas of a partition equal. Absent until the first time.";
     SYNC_DURATION: Histogram "milena_log_dir_sync_duration_seconds" [path]
-        "Time of a sync of one log.";
+        "Time to sync one log to disk.";
     CLEANER_BUFFER: Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []
         ("kafka.log:type=LogCleaner,name=max-buffer-utilization-percent" "Value")
-        "How full the last compaction made its table of keys.";
+        "Utilization of the cleaner's key table in the last compaction.";
     CLEANER_RECOPY: Gauge "kafka_log_logcleaner_cleaner_recopy_percent" []
         ("kafka.log:type=LogCleaner,name=cleaner-recopy-percent" "Value")
         "Share of the bytes that the last compaction kept.";
     CLEANER_TIME: Gauge "kafka_log_logcleaner_max_clean_time_secs" []
         ("kafka.log:type=LogCleaner,name=max-clean-time-secs" "Value")
-        "Seconds of the last compaction.";
+        "Duration of the last compaction in seconds.";
     CLEANER_DELAY: Gauge "kafka_log_logcleaner_max_compaction_delay_secs" []
         ("kafka.log:type=LogCleaner,name=max-compaction-delay-secs" "Value")
         "Seconds by which max.compaction.lag.ms is exceeded.";
@@ -251,10 +253,10 @@ metrics! {
         "Threads of the cleaner that have died.";
     CLEANER_DIRTY: Gauge "kafka_log_logcleanermanager_max_dirty_percent" []
         ("kafka.log:type=LogCleanerManager,name=max-dirty-percent" "Value")
-        "Highest share of a log that is not compacted yet.";
+        "Highest dirty (not yet compacted) share of any log.";
     CLEANER_PAUSE: Gauge "kafka_log_logcleanermanager_time_since_last_run_ms" []
         ("kafka.log:type=LogCleanerManager,name=time-since-last-run-ms" "Value")
-        "Milliseconds since the cleaner last looked for a log.";
+        "Milliseconds since the cleaner last looked for a log to compact.";
     UNCLEANABLE: Gauge "kafka_log_logcleanermanager_uncleanable_partitions_count" [logDirectory]
         ("kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count" "Value")
         "Partitions whose compaction has failed.";
@@ -266,42 +268,42 @@ metrics! {
     // Tiered storage. Only brokers with a remote store have these.
     REMOTE_COPY_BYTES: Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyBytesPerSec" "Count")
-        "Bytes written to the remote store.";
+        "Bytes written to remote storage.";
     REMOTE_COPY_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyRequestsPerSec" "Count")
-        "Objects that were to be written.";
+        "Attempts to write an object to remote storage.";
     REMOTE_COPY_ERRORS: Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyErrorsPerSec" "Count")
-        "Writes that failed.";
+        "Failed writes to remote storage.";
     REMOTE_FETCH_BYTES: Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteFetchBytesPerSec" "Count")
-        "Bytes read from the remote store.";
+        "Bytes read from remote storage.";
     REMOTE_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotefetchrequests_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteFetchRequestsPerSec" "Count")
-        "Objects that were to be read.";
+        "Attempts to read an object from remote storage.";
     REMOTE_FETCH_ERRORS: Counter "kafka_server_brokertopicmetrics_remotefetcherrors_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteFetchErrorsPerSec" "Count")
-        "Reads that failed.";
+        "Failed reads from remote storage.";
     REMOTE_DELETE_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotedeleterequests_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteRequestsPerSec" "Count")
-        "Requests to remove objects from the remote store.";
+        "Requests to delete objects from remote storage.";
     REMOTE_DELETE_ERRORS: Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" []
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteErrorsPerSec" "Count")
-        "Such requests that failed.";
+        "Failed requests to delete objects from remote storage.";
     REMOTE_COPY_LAG_BYTES: Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagBytes" "Value")
         "Bytes of closed segments that this leader has not uploaded yet.";
     REMOTE_COPY_LAG_SEGMENTS: Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagSegments" "Value")
-        "The number of these segments.";
+        "Closed segments that this leader has not uploaded yet.";
     REMOTE_LOG_BYTES: Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteLogSizeBytes" "Value")
-        "Bytes in the remote store, of the partitions that this broker leads.";
+        "Bytes in remote storage, for the partitions that this broker leads.";
     REMOTE_LOG_SEGMENTS: Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=RemoteLogMetadataCount" "Value")
-        "Their segments there.";
+        "Segments in remote storage, for the partitions that this broker leads.";
     REMOTE_STORE_UP: Gauge "milena_remote_store_up" []
-        "0 if the last request to the remote store failed, otherwise 1.";
+        "0 if the last request to remote storage failed, otherwise 1.";
 
     // Nodes with the controller role.
     ACTIVE_CONTROLLER: Gauge "kafka_controller_kafkacontroller_activecontrollercount" []
@@ -312,7 +314,7 @@ metrics! {
         "Partitions without a leader.";
     IMBALANCED_PARTITIONS: Gauge "kafka_controller_kafkacontroller_preferredreplicaimbalancecount" []
         ("kafka.controller:type=KafkaController,name=PreferredReplicaImbalanceCount" "Value")
-        "Partitions that their preferred replica does not lead.";
+        "Partitions whose leader is not the preferred replica.";
     GLOBAL_TOPICS: Gauge "kafka_controller_kafkacontroller_globaltopiccount" []
         ("kafka.controller:type=KafkaController,name=GlobalTopicCount" "Value")
         "Topics of the cluster.";
@@ -335,47 +337,47 @@ metrics! {
         "Role of this node: leader, follower, observer or unattached.";
     RAFT_LEADER: Gauge "kafka_server_raftmetrics_current_leader" []
         ("kafka.server:type=raft-metrics" "current-leader")
-        "Id of the leader, or -1.";
+        "Id of the quorum leader, or -1.";
     RAFT_VOTE: Gauge "kafka_server_raftmetrics_current_vote" []
         ("kafka.server:type=raft-metrics" "current-vote")
-        "Id of the node that this one has voted for or follows, or -1.";
+        "Id of the node that this node has voted for or follows, or -1.";
     RAFT_EPOCH: Gauge "kafka_server_raftmetrics_current_epoch" []
         ("kafka.server:type=raft-metrics" "current-epoch")
         "Epoch of the quorum.";
     RAFT_HIGH_WATERMARK: Gauge "kafka_server_raftmetrics_high_watermark" []
         ("kafka.server:type=raft-metrics" "high-watermark")
-        "End of the metadata that this node has applied.";
+        "End offset of the metadata that this node has applied.";
     RAFT_LOG_END: Gauge "kafka_server_raftmetrics_log_end_offset" []
         ("kafka.server:type=raft-metrics" "log-end-offset")
-        "End of its metadata log.";
+        "End offset of this node's metadata log.";
     RAFT_APPEND_RATE: Gauge "kafka_server_raftmetrics_append_records_rate" []
         ("kafka.server:type=raft-metrics" "append-records-rate")
-        "Metadata records written in a second as the leader.";
+        "Metadata records written per second as the leader.";
     RAFT_FETCH_RATE: Gauge "kafka_server_raftmetrics_fetch_records_rate" []
         ("kafka.server:type=raft-metrics" "fetch-records-rate")
-        "Metadata records received in a second from the leader.";
+        "Metadata records received per second from the leader.";
     RAFT_COMMIT_LATENCY: Gauge "kafka_server_raftmetrics_commit_latency_avg" []
         ("kafka.server:type=raft-metrics" "commit-latency-avg")
-        "Milliseconds that a commit took in the last minute.";
+        "Average latency of a metadata commit in the last minute, in milliseconds.";
     RAFT_REQUESTS: Counter "kafka_server_raftchannelmetrics_request_total" []
         ("kafka.server:type=raft-channel-metrics" "request-total")
         "Requests to other nodes of the quorum.";
     RAFT_BYTES_OUT: Counter "kafka_server_raftchannelmetrics_outgoing_byte_total" []
         ("kafka.server:type=raft-channel-metrics" "outgoing-byte-total")
-        "Bytes of these requests.";
+        "Bytes of requests to other nodes of the quorum.";
     RAFT_RESPONSES: Counter "kafka_server_raftchannelmetrics_response_total" []
         ("kafka.server:type=raft-channel-metrics" "response-total")
-        "Answers to these requests.";
+        "Responses from other nodes of the quorum.";
     RAFT_BYTES_IN: Counter "kafka_server_raftchannelmetrics_incoming_byte_total" []
         ("kafka.server:type=raft-channel-metrics" "incoming-byte-total")
-        "Bytes of these answers.";
+        "Bytes of responses from other nodes of the quorum.";
 
     // Groups.
     GROUP_COUNT: Gauge "kafka_server_group_coordinator_metrics_group_count" [protocol]
         ("kafka.server:type=group-coordinator-metrics" "group-count")
         "Groups that this broker coordinates.";
     GROUP_STATES: Gauge "milena_groups" [state]
-        "The same groups by state.";
+        "Groups that this broker coordinates, by state.";
     SHARE_GROUP_COUNT: Gauge "kafka_server_group_coordinator_metrics_share_group_count" [state]
         ("kafka.server:type=group-coordinator-metrics" "share-group-count")
         "Share groups that this broker coordinates.";
@@ -389,7 +391,7 @@ metrics! {
         "Open sessions of share consumers.";
     SHARE_SESSION_PARTITIONS: Gauge "kafka_server_sharesessioncache_sharepartitionscount" []
         ("kafka.server:type=ShareSessionCache,name=SharePartitionsCount" "Value")
-        "Partitions in these sessions.";
+        "Partitions in the sessions of share consumers.";
     SHARE_ACKNOWLEDGEMENTS: Counter "kafka_server_sharegroupmetrics_recordacknowledgements_total" [ackType]
         ("kafka.server:type=ShareGroupMetrics,name=RecordAcknowledgementsPerSec" "Count")
         "Records that share consumers have acknowledged: Accept, Release, Reject or Renew.";
@@ -401,113 +403,115 @@ metrics! {
         "Records that this broker has written to dead-letter topics, for all share groups.";
     SHARE_DEAD_LETTER_REQUESTS: Counter "kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests_total" []
         ("kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueTotalProduceRequestsPerSec" "Count")
-        "Attempts to write a batch of dead letters.";
+        "Attempts to write a batch to a dead-letter topic.";
     SHARE_DEAD_LETTER_FAILURES: Counter "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total" []
         ("kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueFailedProduceRequestsPerSec" "Count")
-        "Those of the attempts that have failed. They are repeated.";
+        "Failed attempts to write a batch to a dead-letter topic. The broker retries them.";
     SHARE_BLOCKED_LETTERS: Gauge "milena_share_blocked_dead_letters" []
-        "Records whose dead letters cannot be written. `milena doctor` names the cause.";
+        "Records that cannot be written to their dead-letter topic. `milena doctor` shows the cause.";
     SHARE_IN_FLIGHT: Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" [group topic partition]
         ("kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount" "Value")
-        "Offsets from the start offset of a share group to the last one that was delivered.";
+        "Offsets from the start offset of a share group to the last delivered offset.";
     SHARE_IN_FLIGHT_RANGES: Gauge "kafka_server_sharepartitionmetrics_inflightbatchcount" [group topic partition]
         ("kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount" "Value")
-        "Ranges in which the leader keeps the states of these offsets.";
+        "Offset ranges in which the leader tracks the in-flight records of a share group.";
 
     // Mirrors. A cluster without a mirror has none of these series.
     MIRROR_TOPICS: Gauge "milena_mirror_topics" [mirror state]
         "Topics of a mirror in this state. Every broker reports the same number.";
     MIRROR_TROUBLES: Gauge "milena_mirror_troubles" [mirror]
-        "Causes that keep this broker from copying something. `milena doctor` names them.";
+        "Current errors that keep this broker from copying from the source cluster. `milena doctor` lists them.";
     MIRROR_NOT_SEEN: Gauge "milena_mirror_not_seen" [mirror subject]
-        "Topics, groups or lists that this broker should compare with the source and has not seen: `records`, `groups`, `configs` or `acls`.";
+        "Topics, groups or lists that this broker could not compare with the source: `records`, `groups`, `configs` or \
+         `acls`.";
     MIRROR_UNKNOWN_LAG: Gauge "milena_mirror_unknown_lag_partitions" [mirror]
         "Partitions that this broker leads and should copy, and whose lag is unknown.";
     MIRROR_LAG_RECORDS: Gauge "milena_mirror_lag_records" [mirror topic]
-        "Offsets by which the source is ahead, in the partitions that this broker leads; absent if a part is unknown.";
+        "Lag of a mirrored topic in offsets, in the partitions that this broker leads; absent if any lag is unknown.";
     MIRROR_LAG_SECONDS: Gauge "milena_mirror_lag_seconds" [mirror topic]
-        "The longest time by which one of these partitions is behind; absent if a part is unknown.";
+        "Largest lag in seconds among the mirrored partitions that this broker leads; absent if any lag is unknown.";
     MIRROR_LATE_RECORDS: Gauge "milena_mirror_late_records" [mirror topic]
-        "Offsets that the source has beyond the cut-over, in the partitions that this broker leads.";
+        "Offsets that the source received after the cutover, in the partitions that this broker leads.";
     MIRROR_PARTITION_LAG_RECORDS: Gauge "milena_mirror_partition_lag_records" [mirror topic partition]
-        "The lag of one partition in offsets, with `metrics.partitions=all`; absent if unknown.";
+        "Lag of one mirrored partition in offsets, with `metrics.partitions=all`; absent if unknown.";
     MIRROR_PARTITION_LAG_SECONDS: Gauge "milena_mirror_partition_lag_seconds" [mirror topic partition]
-        "The same in seconds.";
+        "Lag of one mirrored partition in seconds, with `metrics.partitions=all`; absent if unknown.";
 
     // The schema registry. A broker without one has none of these series.
     REGISTRY_AVAILABLE: Gauge "milena_schema_registry_available" []
         "1 if the registry has loaded its topic and can read it.";
     REGISTRY_READ_ONLY: Gauge "milena_schema_registry_read_only" []
-        "1 if it refuses changes or new ids because of its topic or of another writer. `milena doctor` says why.";
+        "1 if the registry rejects changes or new ids because of its topic or another writer. `milena doctor` shows \
+         why.";
     REGISTRY_SUBJECTS: Gauge "milena_schema_registry_subjects" []
         "Subjects in the registry.";
     REGISTRY_SCHEMAS: Gauge "milena_schema_registry_schemas" []
         "Schemas in the registry.";
     REGISTRY_SKIPPED: Gauge "milena_schema_registry_skipped_records" [reason]
-        "Records of its topic that it has skipped: `unknown_key` or `bad`.";
+        "Records that the registry has skipped in its topic: `unknown_key` or `bad`.";
     REGISTRY_CONFLICTS: Gauge "milena_schema_registry_conflicts" []
-        "Ids that name several schemas.";
+        "Schema ids that are assigned to more than one schema.";
     REGISTRY_STORED: Gauge "milena_schema_registry_stored_bytes" []
-        "The memory of its schemas and settings.";
+        "Memory used by the registry's schemas and settings.";
     REGISTRY_STORED_MAX: Gauge "milena_schema_registry_stored_max_bytes" []
-        "The memory at which it refuses to add more.";
+        "Memory limit at which the registry rejects new schemas and settings.";
 
     // The metrics of kafka_exporter. Exactly one node reports each series.
     BROKERS: Gauge "kafka_brokers" []
         "Brokers that are not fenced.";
     BROKER_INFO: Gauge "kafka_broker_info" [id address]
-        "1 for each of them.";
+        "1 for each broker that is not fenced.";
     TOPIC_PARTITIONS: Gauge "kafka_topic_partitions" [topic]
         "Partitions of a topic.";
     PARTITION_CURRENT_OFFSET: Gauge "kafka_topic_partition_current_offset" [topic partition]
         "High watermark of a partition.";
     PARTITION_OLDEST_OFFSET: Gauge "kafka_topic_partition_oldest_offset" [topic partition]
-        "Its log start offset.";
+        "Log start offset of a partition.";
     PARTITION_REPLICAS: Gauge "kafka_topic_partition_replicas" [topic partition]
-        "Its replicas.";
+        "Number of replicas of a partition.";
     PARTITION_IN_SYNC: Gauge "kafka_topic_partition_in_sync_replica" [topic partition]
-        "Its in-sync replicas.";
+        "Number of in-sync replicas of a partition.";
     PARTITION_PREFERRED: Gauge "kafka_topic_partition_leader_is_preferred" [topic partition]
-        "1 if its preferred replica leads it.";
+        "1 if the leader of a partition is its preferred replica.";
     PARTITION_UNDER_REPLICATED: Gauge "kafka_topic_partition_under_replicated_partition" [topic partition]
         "1 if a replica is not in sync.";
     PARTITION_LEADER: Gauge "kafka_topic_partition_leader" [topic partition]
-        "Id of its leader, or -1.";
+        "Id of the leader of a partition, or -1.";
     GROUP_MEMBERS: Gauge "kafka_consumergroup_members" [consumergroup]
         "Members of a group.";
     GROUP_OFFSET: Gauge "kafka_consumergroup_current_offset" [consumergroup topic partition]
-        "A committed offset. For a share group: its start offset plus the finished records above it.";
+        "Committed offset of a group. For a share group: its start offset plus the finished records above it.";
     GROUP_LAG: Gauge "kafka_consumergroup_lag" [consumergroup topic partition]
-        "Offsets from there to the high watermark; absent if unknown.";
+        "Offsets from a group's committed offset to the high watermark; absent if unknown.";
     GROUP_LAG_SUM: Gauge "kafka_consumergroup_lag_sum" [consumergroup topic]
-        "Lag of a group in a topic; absent if a part is unknown.";
+        "Lag of a group in a topic; absent if the lag of any partition is unknown.";
     DROPPED_SERIES: Gauge "milena_dropped_series" []
         "Series that this scrape has left out because of a limit.";
 
     // The process.
     BROKER_STATE: Gauge "kafka_server_kafkaserver_brokerstate" []
         ("kafka.server:type=KafkaServer,name=BrokerState" "Value")
-        "1 starting, 3 running, 6 stopping.";
+        "State of the broker: 1 starting, 3 running, 6 shutting down.";
     DISK_READ: Gauge "kafka_server_kafkaserver_linux_disk_read_bytes" []
         ("kafka.server:type=KafkaServer,name=linux-disk-read-bytes" "Value")
         "Bytes that the process has read from disks.";
     DISK_WRITTEN: Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" []
         ("kafka.server:type=KafkaServer,name=linux-disk-write-bytes" "Value")
-        "Bytes that it has written to disks.";
+        "Bytes that the process has written to disks.";
     BUILD: Gauge "milena_build_info" [version]
-        "1, with the release as a label.";
+        "Always 1, with Milena's version as a label.";
     CPU: Counter "process_cpu_seconds_total" []
-        "CPU time in the process and in the kernel.";
+        "User and system CPU time of the process.";
     RESIDENT_MEMORY: Gauge "process_resident_memory_bytes" []
         "Resident memory.";
     VIRTUAL_MEMORY: Gauge "process_virtual_memory_bytes" []
         "Virtual memory.";
     THREADS: Gauge "process_threads" []
-        "Threads.";
+        "Threads of the process.";
     OPEN_FILES: Gauge "process_open_fds" []
         "Open file descriptors.";
     OPEN_FILES_MAX: Gauge "process_max_fds" []
-        "Their limit.";
+        "Maximum number of open file descriptors.";
     START_TIME: Gauge "process_start_time_seconds" []
         "When the process started.";
 }
