@@ -1,11 +1,11 @@
-# One image in the place of apache/kafka, cp-kafka, confluent-local, bitnami/kafka and wurstmeister/kafka
+# One image that replaces apache/kafka, cp-kafka, confluent-local, bitnami/kafka and wurstmeister/kafka
 # (docs/containers.md). Build it from the root of the repository:
 #   docker build -f docker/Dockerfile -t milena .
 #   docker run -p 9092:9092 milena
 ARG RUST=rust:1.95-slim-bookworm
 ARG DEBIAN=debian:bookworm-slim
 
-# A binary that lies at docker/milena is taken as it is.
+# If docker/milena exists, that binary is used and nothing is compiled.
 FROM ${RUST} AS build
 WORKDIR /milena
 COPY . .

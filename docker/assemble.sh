@@ -1,6 +1,6 @@
 #!/bin/bash
-# Makes the root file system of the image in the folder $1, from this folder and the Debian that it runs on.
-# A release names an unpacked Debian in $2 instead, and in $3 the qemu that runs its programs.
+# Builds the image's root file system in the directory $1, from this directory and the host's Debian system.
+# A release build passes an unpacked Debian system in $2 instead, and in $3 the qemu that runs its programs.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
 debian=${2:-} qemu=${3:-}
@@ -17,7 +17,7 @@ ln -s usr/{bin,lib,lib64,sbin} .
 ln -s ../run var/run
 mkdir -m 1777 tmp
 
-# The programs that start scripts and health checks call, and their libraries. BusyBox has the rarer ones.
+# The programs that startup scripts and health checks call, and their libraries. BusyBox has the rarer ones.
 install "$here"/milena usr/bin
 mapfile -t coreutils < <(grep '/bin/.' "$debian"/var/lib/dpkg/info/coreutils.list)
 for file in /bin/{bash,busybox,grep,hostname,sed} /usr/bin/getent "${coreutils[@]:?}"; do
@@ -42,7 +42,7 @@ mapfile -t copyrights < <(
 (image=$PWD && cd "$debian/" && cp -rL --parents "${copyrights[@]:?}" usr/share/common-licenses "$image")
 [ ! -d "$here"/licenses ] || install -D -m 644 -t usr/share/doc/milena/licenses "$here"/licenses/*
 
-# The folders of the five images. Testcontainers writes scripts into some, and edits those of Confluent.
+# The directories of the five images. Testcontainers writes scripts into some, and edits those of Confluent.
 writable=(
     bitnami/kafka{,/data,/config} etc/confluent/docker etc/kafka{,/secrets} home/appuser kafka mnt/shared/config
     opt/kafka{,/config,/logs} tmp/{kafka-logs,kraft-combined-logs} usr/sbin var/lib/kafka{,/data} var/log/kafka

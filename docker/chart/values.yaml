@@ -1,8 +1,8 @@
-# docs/kubernetes.md explains these values. Those marked "fixed" cannot change in a running release.
+# docs/kubernetes.md explains these values. Values marked "fixed" cannot be changed after installation.
 
 # The name of the cluster and of its objects. Empty means the name of the release. Fixed.
 fullnameOverride: ""
-# For all objects. The labels also go to all pods.
+# Added to all objects. The labels are also added to all pods.
 commonLabels: {}
 commonAnnotations: {}
 
@@ -15,9 +15,9 @@ image:
   pullSecrets: []
 
 controllers:
-  # The voters: 1, 3 or 5. Fixed.
+  # The number of controllers (quorum voters): 1, 3 or 5. Fixed.
   replicas: 3
-  # With true they are no brokers, and brokers.replicas must be at least 1. Fixed.
+  # If true, the controllers are not also brokers, and brokers.replicas must be at least 1. Fixed.
   dedicated: false
   # For dedicated controllers. Empty means the same as the brokers. The storage is fixed.
   resources: {}
@@ -26,13 +26,13 @@ controllers:
     className: ""
 
 brokers:
-  # Brokers without a vote.
+  # The number of brokers that are not controllers.
   replicas: 0
 
-# The claim of each node. Fixed.
+# The PersistentVolumeClaim of each node. Fixed.
 storage:
   size: 20Gi
-  # Empty means the default class.
+  # Empty means the default StorageClass.
   className: ""
 
 # The page cache counts against a memory limit.
@@ -41,18 +41,18 @@ resources:
     cpu: 250m
     memory: 1Gi
 
-# Keys of server.properties, such as `num.partitions: 6`.
+# Broker configs as in server.properties, such as `num.partitions: 6`.
 config: {}
-# Variables of the nodes, as in a pod.
+# Environment variables of the nodes, as in a pod spec.
 env: []
-# Volumes of the nodes and their mounts, as in a pod.
+# Extra volumes of the nodes and their mounts, as in a pod spec.
 extraVolumes: []
 extraVolumeMounts: []
 
 tls:
   # A Secret with tls.key, tls.crt and ca.crt. Fixed.
   secretName: ""
-  # With "required", clients need a certificate of the same authority.
+  # With "required", clients need a certificate from the same CA.
   clientAuth: none
 
 sasl:
@@ -66,13 +66,13 @@ external:
   host: ""
   # The port of the load balancers or of the gateway.
   port: 9094
-  # With nodePort, a node's port is this plus its id.
+  # With nodePort, a node's port is this number plus the node id.
   firstNodePort: 31000
   # The gateways of the TLSRoutes.
   parentRefs: []
   # For the Service of each node. {id} stands for the node id.
   annotations: {}
-  # Confirms an external listener without SASL and without client certificates.
+  # Allows an external listener without SASL and without client certificates.
   allowAnonymous: false
 
 metrics:
@@ -89,7 +89,7 @@ schemaRegistry:
 
 racks:
   enabled: false
-  # The label of a machine that names its rack.
+  # The Kubernetes node label whose value is the broker's rack.
   label: topology.kubernetes.io/zone
 
 networkPolicy:
@@ -101,23 +101,23 @@ networkPolicy:
     - podSelector: {}
 
 roll:
-  # A rolling restart fails when it could not replace a pod for this time.
+  # A rolling restart fails if it cannot replace a pod within this time.
   timeoutSeconds: 600
 
 hooks:
-  # With true, helm install ends when all pods are ready.
+  # If true, helm install waits until all pods are ready.
   waitForInstall: true
-  # For the pods of the Jobs, such as to keep a service mesh's sidecar out.
+  # For the pods of the Jobs, for example to disable the sidecar of a service mesh.
   podLabels: {}
   podAnnotations: {}
 
-# How long the cluster's DNS may give an old answer. A new pod waits for this time before its node starts.
+# How long the cluster's DNS may return a stale address. A new pod waits for this time before its node starts.
 dnsCacheSeconds: 30
 
 # Fixed.
 clusterDomain: cluster.local
 
-# The account of the nodes. It has the name of the release.
+# The ServiceAccount of the nodes. It has the name of the release.
 serviceAccount:
   annotations: {}
   # Gives the nodes a token for the Kubernetes API. With racks.enabled, the brokers always have one.

@@ -1,6 +1,6 @@
 {{/*
-The keys of a node as a JSON object of strings. Takes "root", "isController" and "isBroker".
-`milena kubernetes start` adds node.id, the rack, the stores and the logins, and fills in advertised.listeners.
+The configs of a node as a JSON object of strings. Takes "root", "isController" and "isBroker".
+`milena kubernetes start` adds node.id, the rack, the keystores and the credentials, and fills in advertised.listeners.
 */}}
 {{- define "milena.config" -}}
 {{- $root := .root }}
@@ -25,7 +25,7 @@ The keys of a node as a JSON object of strings. Takes "root", "isController" and
 {{- end }}
 {{- end }}
 {{- if $hasTls }}
-{{- /* A certificate of another issuer may have other names. A node that refused it would trust its own no more. */}}
+{{- /* A certificate of another issuer may have other names. A node that rejected it would no longer trust its own certificate. */}}
 {{- $_ := set $keys "ssl.allow.dn.changes" "true" }}
 {{- $_ := set $keys "ssl.allow.san.changes" "true" }}
 {{- end }}
@@ -46,7 +46,7 @@ The keys of a node as a JSON object of strings. Takes "root", "isController" and
 {{- end }}
 {{- end }}
 
-{{- /* Roles and listeners. All listeners have the same protocol, so none stays open beside a secured one. */}}
+{{- /* Roles and listeners. All listeners have the same protocol, so that no unsecured listener exists next to a secured one. */}}
 {{- $voters := list }}
 {{- range until (int $values.controllers.replicas) }}
 {{- $voters = append $voters (printf "%d@%s-%d.%s:9093" . (include "milena.name" $root) . $domain) }}
@@ -81,7 +81,7 @@ The keys of a node as a JSON object of strings. Takes "root", "isController" and
 {{- $_ := set $keys "controller.listener.names" "CONTROLLER" }}
 {{- $_ := set $keys "log.dirs" "/var/lib/kafka/data/log" }}
 
-{{- /* Nodes prove who they are: with their password if there is SASL, and otherwise with their certificate. */}}
+{{- /* Nodes authenticate with their password if there is SASL, and otherwise with their certificate. */}}
 {{- if $hasSasl }}
 {{- $_ := set $keys "listener.name.internal.sasl.enabled.mechanisms" "PLAIN" }}
 {{- $_ := set $keys "listener.name.controller.sasl.enabled.mechanisms" "PLAIN" }}

@@ -2,7 +2,7 @@
 Two Jobs: "check" before an upgrade or a rollback, and "roll" after it and after the installation.
 The account of the check is a hook itself, because Argo CD also runs the check before the first installation.
 
-`helm template` knows no kinds of the API, and no tool runs its hooks. It renders one ordinary Job that checks and then
+`helm template` does not know the cluster's API kinds, and no tool runs its hooks. It renders one ordinary Job that checks and then
 rolls. The Job's name changes with the nodes, so that `kubectl apply` starts it.
 */}}
 {{- $hooks := .Values.hooks | default dict }}
@@ -58,7 +58,7 @@ metadata:
 spec:
   backoffLimit: 0
   {{- if $isPlain }}
-  # The way back to earlier values needs this name again.
+  # A rollback to earlier values reuses this Job name.
   ttlSecondsAfterFinished: 600
   {{- end }}
   # A drain may evict the pod of the Job. Another one then continues.
@@ -108,7 +108,7 @@ spec:
     {{- range $key, $value := include "milena.fixed" $root | fromJson }}
     - --fixed={{ $key }}={{ $value }}
     {{- end }}
-  # An option would make the check of an earlier image fail.
+  # This is a variable, because an older image would reject an unknown option.
   env: [{name: HELM_RELEASE, value: {{ quote $root.Release.Name }}}]
     {{- end }}
   resources:

@@ -1,4 +1,4 @@
-{{- /* The voters, and the brokers without a vote. Both StatefulSets always exist. */}}
+{{- /* The controllers, and the brokers that are not controllers. Both StatefulSets always exist. */}}
 {{- $fixed := include "milena.fixed" . | fromJson }}
 {{- range $isController := list true false }}
 {{- $isBroker := not (and $isController $.Values.controllers.dedicated) }}
@@ -120,7 +120,7 @@ spec:
             {{- if and $isBroker (.Values.schemaRegistry).enabled }}
             - {name: schema-registry, containerPort: 8081}
             {{- end }}
-          # It passes during log recovery and without a quorum.
+          # This probe passes during log recovery and without a quorum.
           livenessProbe:
             httpGet: {path: /healthz, port: 9403}
             periodSeconds: 10

@@ -23,10 +23,10 @@
 
 {{- with .Values.external }}
 {{- if and (ne .type "none") (not (or $hasSasl $needsCertificates .allowAnonymous)) }}
-{{- fail "The external listener would let everybody in. Set sasl.secretName or tls.clientAuth=required, or confirm it with external.allowAnonymous=true." }}
+{{- fail "The external listener would accept anyone without authentication. Set sasl.secretName or tls.clientAuth=required, or confirm it with external.allowAnonymous=true." }}
 {{- end }}
 {{- if and (has .type (list "loadBalancer" "tlsRoute")) (not (contains "{id}" .host)) }}
-{{- fail "external.host needs {id}, as in kafka-{id}.example.com: each broker must have a name of its own." }}
+{{- fail "external.host needs {id}, as in kafka-{id}.example.com: each broker must have its own host name." }}
 {{- end }}
 {{- if and (eq .type "tlsRoute") (not (and $hasTls .parentRefs)) }}
 {{- fail "external.type=tlsRoute needs tls.secretName and external.parentRefs." }}
@@ -54,14 +54,14 @@
 {{- fail (printf "config must not have %s: the chart derives it from its other values." $key) }}
 {{- end }}
 {{- if and (not $hasSasl) (regexMatch "^(listener\\.name\\..*)?sasl\\.|^super\\.users$|^allow\\.everyone\\." $key) }}
-{{- fail (printf "%s in config would protect nothing without sasl.secretName." $key) }}
+{{- fail (printf "%s in config has no effect without sasl.secretName." $key) }}
 {{- end }}
 {{- if and (not $hasTls) (regexMatch "^(listener\\.name\\..*\\.)?ssl\\." $key) }}
-{{- fail (printf "%s in config would protect nothing without tls.secretName." $key) }}
+{{- fail (printf "%s in config has no effect without tls.secretName." $key) }}
 {{- end }}
 {{- end }}
 {{- if and (.Values.schemaRegistry).enabled (hasKey (.Values.config | default dict) "schema.registry.listener") }}
-{{- fail "config must not have schema.registry.listener beside schemaRegistry.enabled." }}
+{{- fail "config must not have schema.registry.listener together with schemaRegistry.enabled." }}
 {{- end }}
 {{- range $name, $labels := dict "podLabels" .Values.podLabels "commonLabels" .Values.commonLabels "hooks.podLabels" (.Values.hooks).podLabels }}
 {{- range $key, $_ := $labels }}
@@ -72,6 +72,6 @@
 {{- end }}
 {{- range .Values.env }}
 {{- if and (regexMatch "^(KAFKA_|(MILENA_CONFIG|POD_NAME|NODE_NAME|HOST_IP)$)" .name) (not (regexMatch "^KAFKA_(OPTS|LOG4J_ROOT_LOGLEVEL|LOG4J_LOGGERS)$" .name)) }}
-{{- fail (printf "env must not have %s: it would replace a setting of the chart. Set keys in config." .name) }}
+{{- fail (printf "env must not have %s: it would replace a setting of the chart. Put broker configs in the value named config." .name) }}
 {{- end }}
 {{- end }}

@@ -30,7 +30,7 @@ spec:
     {{- end }}
 {{- if and .Values.console.enabled .Values.console.url }}
 ---
-# One pod serves the console, because a login is valid only where it was made.
+# One pod serves the console, because a login is valid only on the pod that accepted it.
 apiVersion: v1
 kind: Service
 metadata:

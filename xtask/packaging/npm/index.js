@@ -8,7 +8,7 @@ const { createInterface } = require("node:readline");
  * @typedef {object} Options
  * @property {number} [nodes] How many brokers; 1 by default.
  * @property {string | string[]} [topics] Topics to create first, each as `name:partitions`.
- * @property {Record<string, string | number | boolean>} [overrides] Keys of the brokers.
+ * @property {Record<string, string | number | boolean>} [overrides] Broker configs.
  */
 
 /**
@@ -18,11 +18,11 @@ const { createInterface } = require("node:readline");
 
 /**
  * @typedef {object} Cluster
- * @property {string} bootstrapServers The addresses of all nodes, with commas between them.
+ * @property {string} bootstrapServers The comma-separated addresses of all nodes.
  * @property {string} schemaRegistryUrl
  * @property {Node[]} nodes
  * @property {(node: number) => Promise<void>} kill Kills a node with SIGKILL. The first node is 1.
- * @property {(node: number) => Promise<void>} start Starts a killed node again, and waits until it serves.
+ * @property {(node: number) => Promise<void>} start Starts a killed node again, and waits until it accepts clients.
  * @property {(node: number) => Promise<void>} pause Freezes a node. Its connections stay open.
  * @property {(node: number) => Promise<void>} resume Lets a paused node continue.
  * @property {() => Promise<void>} stop Stops all nodes, and removes their data.
@@ -39,22 +39,22 @@ function binary() {
 }
 
 /**
- * Starts a fresh cluster on loopback. It ends with `stop`, or when this process exits or is killed.
+ * Starts a fresh cluster on loopback. It runs until `stop` is called, or until this process exits or is killed.
  * @param {Options} [options]
  * @returns {Promise<Cluster>}
  */
 async function start({ nodes = 1, topics = [], overrides = {}, ...unknown } = {}) {
   const [name] = Object.keys(unknown);
-  if (name) throw new TypeError(`${name} is no option; there are nodes, topics and overrides`);
+  if (name) throw new TypeError(`${name} is not an option; the options are nodes, topics and overrides`);
   const keys = Object.entries(overrides).map(([key, value]) => `--override=${key}=${value}`);
   const words = ["dev", "--json", `--nodes=${nodes}`, ...[topics].flat().map((topic) => `--topic=${topic}`), ...keys];
-  // In its own session, the cluster outlasts Ctrl-C and serves the teardown of the tests.
+  // In its own session, the cluster survives Ctrl-C and stays available for the tests' teardown.
   const launcher = spawn(binary(), words, { detached: true });
 
   let errors = "";
   launcher.stderr.on("data", (text) => (errors += text));
   launcher.on("error", (error) => (errors += error.message));
-  // The response to that command reports the end of the launcher.
+  // If the launcher has exited, reading the command's response reports that.
   launcher.stdin.on("error", () => {});
   const ended = new Promise((resolve) => launcher.on("close", resolve));
   const lines = createInterface({ input: launcher.stdout })[Symbol.asyncIterator]();

@@ -27,16 +27,16 @@ class Node:
 
 
 class Cluster:
-    """A fresh cluster on loopback. It ends with `stop`, or with this process.
+    """A fresh cluster on loopback. It runs until `stop` is called, or until this process exits.
 
-    A topic is written as `name:partitions`. `overrides` are keys of the brokers.
+    A topic is written as `name:partitions`. `overrides` are broker configs.
     """
 
     def __init__(self, *, nodes: int = 1, topics: Iterable[str] = (), overrides: Mapping[str, "str | int"] = {}) -> None:
         command = [str(BINARY), "dev", "--json", f"--nodes={nodes}"]
         command += [f"--topic={topic}" for topic in ([topics] if isinstance(topics, str) else topics)]
         command += [f"--override={key}={value}" for key, value in overrides.items()]
-        # In its own session, the cluster outlasts Ctrl-C and serves the teardown of the tests.
+        # In its own session, the cluster survives Ctrl-C and stays available for the tests' teardown.
         pipe = subprocess.PIPE
         self._launcher = subprocess.Popen(
             command, stdin=pipe, stdout=pipe, stderr=pipe, encoding="utf-8", start_new_session=True
@@ -56,7 +56,7 @@ class Cluster:
         self._ask(f"kill {node}")
 
     def start(self, node: int) -> None:
-        """Starts a killed node again, and waits until it serves."""
+        """Starts a killed node again, and waits until it accepts clients."""
         self._ask(f"start {node}")
 
     def pause(self, node: int) -> None:
