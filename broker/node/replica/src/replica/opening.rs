@@ -293,7 +293,13 @@ impl Replicas {
         }
 
         let can_be_repaired = image.features.checks_replicas();
-        if !can_be_repaired && reader.lost_from().is_some() {
+        if !can_be_repaired && let Some(first) = reader.lost_from() {
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. Replicas \
+                 repair each other only from milena.version 5 on (see docs/recovery.md)",
+                log.topic_partition(), reader.log_start_offset() - 1
+            );
             log.give_up_below(Offset::MAX)?;
         }
         if let Some(before) =

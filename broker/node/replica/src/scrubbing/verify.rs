@@ -428,10 +428,9 @@ impl<'a> Pass<'a> {
                 // DeleteRecords under an earlier leader may have reached only this follower.
                 let cure = "Unless these records were deleted on purpose, stop that broker before it becomes the \
                     leader, move the partition's directory out of the log dir, and start the broker again";
-                self.find(
-                    Verdict::NotSeen,
-                    format!("Broker {broker} is missing the offsets {lost}, which have not expired. {cure}"),
-                );
+                let finding = format!("Broker {broker} is missing the offsets {lost}, which have not expired. {cure}");
+                tracing::warn!(target: TARGET, "A replica of {} has lost records. {finding}", self.partition.topic_partition);
+                self.find(Verdict::NotSeen, finding);
             }
         }
     }
