@@ -211,6 +211,27 @@ fn a_gap_is_filled_and_a_missing_replica_is_not_seen() {
     assert!(cluster.first_bytes(3) == cluster.first_bytes(1));
 }
 
+/// Two comparisons found the same gap. The second had nothing left to repair, and reported the replicas as different.
+#[test]
+fn concurrent_comparisons_that_find_one_gap_all_end_equal() {
+    // At this rate the repair takes seconds, so each comparison finds the gap.
+    let mut cluster = Cluster::start_with("log.repair.max.bytes.per.second=8192");
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.until_in_sync(&[1, 2, 3]);
+    _ = ["first", &"second".repeat(4_000), "third"].map(|value| cluster.produce(value));
+    cluster.stop(3);
+    cluster.change_second_batch(3, Vec::clear);
+    cluster.launch(3);
+    cluster.until_in_sync(&[1, 2, 3]);
+
+    let results = std::thread::scope(|scope| {
+        [(); 3].map(|()| scope.spawn(|| cluster.verify(""))).map(|comparison| comparison.join().unwrap())
+    });
+
+    assert!(results.iter().all(|(code, _)| *code == 0), "{results:#?}");
+    assert!(cluster.first_bytes(3) == cluster.first_bytes(1));
+}
+
 #[test]
 fn a_difference_changes_nothing_until_the_operator_chooses() {
     let mut cluster = Cluster::start().with_records(&[1, 2, 3]);
