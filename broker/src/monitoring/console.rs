@@ -128,7 +128,7 @@ fn unprefixed_keys(config: &ServerConfig) -> BTreeMap<String, String> {
     keys.filter_map(|(key, value)| Some((key.strip_prefix("console.")?.to_owned(), value.clone()))).collect()
 }
 
-/// Lets the console trust its identity provider as the listener does, unless it has its own keys for that or asks another host.
+/// Gives the console the listener's truststore for the identity provider, unless the console has its own or uses another host.
 fn inherit_truststore(keys: &mut BTreeMap<String, String>, config: &ServerConfig, listener: &Listener) {
     let Some(issuer) = keys.get("oidc.issuer").and_then(|issuer| rest::host(issuer.trim())) else { return };
     // The start of the listener reports a wrong setting.

@@ -126,7 +126,7 @@ impl UnsyncedFiles {
     }
 }
 
-/// The default covers nothing.
+/// The default value contains no file to sync.
 #[derive(Debug, Default)]
 struct Covered {
     /// Whether it has all that the log had when the handle was taken.

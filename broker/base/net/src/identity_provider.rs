@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a login waits for a fetch. It is longer than the default pause between two fetches.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// The logins that may wait at once. Anybody can name an unknown key, so further ones are refused without a wait.
+/// Maximum logins that wait at once. Any client can send an unknown key id, so further logins are rejected immediately.
 static WAITING: Semaphore = Semaphore::const_new(256);
 
 /// Reads the file or sends a GET. With `request` (an `Authorization` header and a body) it sends a POST. Blocks.
@@ -41,7 +41,7 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     }
 }
 
-/// Waits for one fetch of the listener's keys, after a token has named an unknown one. Cancel-safe.
+/// Waits for one fetch of the listener's keys, after a token with an unknown key id. Cancel-safe.
 pub async fn await_keys(server: &Server) {
     let (Some(jwks), Ok(_turn)) = (server.jwks(), WAITING.try_acquire()) else { return };
     let wanted = jwks.wanted_fetch();
@@ -54,7 +54,7 @@ pub async fn await_keys(server: &Server) {
     _ = timeout(WAIT_MAX, fetched).await;
 }
 
-/// Adds the setting that names the provider's truststore, if the reason is about that store.
+/// Adds the name of the truststore setting to a reason that concerns the truststore.
 pub fn with_truststore(reason: String, setting: &str) -> String {
     if reason.contains("truststore") { format!("{reason}; set {setting}") } else { reason }
 }

@@ -12,7 +12,7 @@ use ureq::{Agent, AsSendBody, Body, Error, Proxy};
 use crate::https;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The default for a whole request, from the lookup of the host to the end of the answer.
+/// The default timeout of a request, from the DNS lookup to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(2);
 

@@ -1,6 +1,6 @@
 //! The connectors of a Kafka Connect cluster, from the REST API of its workers.
 //!
-//! A worker tells everybody all configs, with their passwords. Only this module sees them: the public fields of a [`Connector`] have none.
+//! A worker returns configs with their passwords. Only this module sees these: the public fields of a [`Connector`] contain no secret.
 
 mod secrets;
 
@@ -48,7 +48,7 @@ pub(crate) struct Connector {
     answer: Value,
 }
 
-/// The state of a connector or a task, the worst first.
+/// The state of a connector or a task. The variants are ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Failed,

@@ -152,7 +152,7 @@ fn user_claim(listener: &Properties) -> &str {
     value(listener, &format!("oauthbearer.{USER_CLAIM}")).or_else(|| value(listener, USER_CLAIM)).unwrap_or("sub")
 }
 
-/// The value by which the provider's answer names its sign-in.
+/// The value that identifies this sign-in in the provider's response.
 pub(crate) fn state_of(secret: &str) -> String {
     derived("state", secret)
 }

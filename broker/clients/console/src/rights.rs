@@ -17,7 +17,7 @@ pub(crate) enum Operation {
     AlterConfigs = 11,
 }
 
-/// The operations that a user may do on one resource. A negative number means that no broker has told them.
+/// The operations that a user may do on one resource. A negative number means that no broker has reported them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Allowed(pub(crate) i32);
 
@@ -47,7 +47,7 @@ pub(crate) fn denial(operation: Operation, resource: &str) -> Error {
     Error::local("AuthorizationException", format!("You need {also}{operation:?} on {resource}."))
 }
 
-/// What the console remembers of a user's rights from one click to the next.
+/// The rights of a user that the console caches between page loads.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Known {
     pub(crate) since: Option<Instant>,
@@ -56,7 +56,7 @@ pub(crate) struct Known {
     pub(crate) any_topic: Option<Allowed>,
 }
 
-/// The user's rights on what one page shows.
+/// The user's rights on the resources of one page.
 #[derive(Default)]
 pub(crate) struct Rights {
     /// On its topic or its group.

@@ -41,7 +41,7 @@ pub(crate) struct Account {
     pub(crate) last_job: RefCell<Option<Result<String, String>>>,
 }
 
-/// What the overview's checks have found. `report.skipped` lists all that could not run.
+/// The results of the overview's health checks. `report.skipped` lists the checks that could not run.
 pub(crate) struct Health {
     pub(crate) report: milena_doctor::Report,
     /// The names of the connectors that have failed or lack a worker.

@@ -60,7 +60,7 @@ fn paragraph(finding: &Finding) -> Vec<String> {
     let mut lines = vec![format!("{}: {} [{}]", finding.severity.name().to_uppercase(), finding.title, finding.id)];
     lines.extend(finding.evidence.iter().map(|line| format!("  - {line}")));
     lines.push(format!("  Consequence: {}", finding.consequence));
-    lines.push(format!("  Cure: {}", finding.cure));
+    lines.push(format!("  Fix: {}", finding.cure));
     lines.extend(finding.commands.iter().map(|command| format!("    {command}")));
     lines.push(String::new());
     lines
@@ -108,7 +108,7 @@ mod tests {
         let expected = r"WARNING: Topics accept writes with only one replica in sync [min-isr-one]
   - größe\n\u{1b}[2J\u{202e}
   Consequence: A record that was acknowledged with acks=all can be lost if one disk fails.
-  Cure: Set min.insync.replicas to 2.
+  Fix: Set min.insync.replicas to 2.
     milena 'a'
 
 Checked: topics

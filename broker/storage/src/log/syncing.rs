@@ -1,4 +1,4 @@
-//! What a log has to sync, and what a finished sync proves.
+//! Selects the files that a log must sync, and advances its recovery point after a sync.
 
 use milena_protocol::types::Timestamp;
 

@@ -10,7 +10,7 @@ use super::{INDEX, LOG, Segment, TIME_INDEX, TRANSACTION_INDEX};
 use crate::disk::Open;
 use crate::error::DiskError;
 
-/// The bytes of one write-back. Syncs of other logs wait for them in the device's queue.
+/// The size of one write-back step. Syncs of other logs wait behind it in the device's queue.
 const STEP_BYTES: u64 = 1024 * 1024;
 
 impl Segment {

@@ -28,26 +28,26 @@ const PUBLIC: [&str; 15] = [
     "exactly.once.support",
     "consumer.override.group.id",
 ];
-/// The name of a key or a parameter with a secret. Its value is hidden at any length.
+/// Matches the name of a key or a parameter that holds a secret. Its value is hidden at any length.
 static SECRET_NAME: LazyLock<Regex> = LazyLock::new(|| {
     regex(
         r"(?i)pass|pwd|secret|token|credential|jaas|auth|signature|key\W?file|(api|private|access|account)[._-]?key|key$|^sig$",
     )
 });
-/// The password in `://user:password@`, a token in `://token@`, and the password in Oracle's `thin:user/password@`.
+/// Matches the password in `://user:password@`, a token in `://token@`, and the password in Oracle's `thin:user/password@`.
 static USER_INFO: LazyLock<Regex> =
     LazyLock::new(|| regex(r"://[^\s:/]*:(\S+)@|://([^\s:/@]+)@|:(?:thin|oci8?):[^\s/@]+/(\S+)@"));
-/// The name of a parameter in a URL or a connection string, of a header, or of a field in JSON. Then its value.
+/// Matches a name and its value: a parameter of a URL or a connection string, a header, or a JSON field.
 static NAME: LazyLock<Regex> = LazyLock::new(|| regex(r#"([\w.-]+)"?\s*([=:])\s*"#));
 static VALUE: LazyLock<Regex> =
     LazyLock::new(|| regex(r#"^(?i:(?:basic|bearer|token)\s+)?("[^"]*"|'[^']*'|\{[^}]*\}|[^\s&;]+)"#));
-/// As in Kafka's `ConfigTransformer`, `${topic}` names no provider.
+/// As in Kafka's `ConfigTransformer`, `${topic}` does not refer to a config provider.
 static PROVIDER: LazyLock<Regex> = LazyLock::new(|| regex(r"\$\{[^}]*:[^}]*\}"));
-/// The words of a JAAS line that are also usual in messages.
+/// The words of a JAAS line that are also common in error messages.
 const JAAS_WORDS: [&str; 8] = ["org", "apache", "kafka", "common", "security", "required", "username", "password"];
 /// Other values and their parts are hidden from this length on.
 const SHORT_BYTES: usize = 4;
-/// The value of a secret key is also hidden inside other values from this length on.
+/// A secret of at least this length is also masked inside other values.
 const REPEATED_BYTES: usize = 6;
 /// These characters divide a value such as a URL or a JAAS line into its parts.
 const JOINTS: &str = "\"'`=:;,&?@/\\{}[]()<> \t\r\n";
@@ -141,7 +141,7 @@ impl<'a> Config<'a> {
     }
 }
 
-/// The passwords and tokens inside a text, such as a URL. A name and its value have one of `joints` between them.
+/// Finds the passwords and tokens in a text, such as a URL. `joints` lists the separators between a name and its value.
 fn credentials_in<'a>(text: &'a str, joints: &'a str) -> impl Iterator<Item = &'a str> {
     let in_urls =
         USER_INFO.captures_iter(text).filter_map(|found| Some(found.iter().skip(1).flatten().next()?.as_str()));

@@ -17,7 +17,7 @@ use crate::{
 const SIGN_IN_SECONDS: u32 = 600;
 /// Maximum size of the encoded link in a cookie. nginx refuses a request whose cookies have more than 8 KiB together.
 const NEXT_BYTES_MAX: usize = 1500;
-/// Each tab has its own cookie. A proxy may refuse a request with more of them.
+/// Maximum concurrent sign-ins. Each tab has its own cookie, and a proxy may reject a request with too many.
 const SIGN_INS_MAX: usize = 3;
 const TOKEN_REFUSED: &str = "The brokers reject the token from your identity provider. The broker log has the reason. \
     The token's issuer and audience must match sasl.oauthbearer.expected.issuer and \

@@ -1,7 +1,7 @@
 //! Asks a broker what the user may do.
 //!
-//! The `check` functions guard what a server without ACLs would do. The rest only makes pages fit the user: they offer no action
-//! that a broker would refuse, and their refreshes repeat no request that it has denied and logged.
+//! The `check` functions authorize requests to servers that have no ACLs. The other functions only adapt pages to the user: a page
+//! offers no action that a broker would deny, and its refresh repeats no request that a broker has denied and logged.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ const KNOWN_FOR: Duration = Duration::from_mins(5);
 /// How long a page waits for the user's rights.
 const ASK_TIME: Duration = Duration::from_secs(1);
 
-/// Asks for the user's rights on the cluster. The refresh of a page does that only if they are old.
+/// Fetches the user's rights on the cluster. A page refresh uses the cached rights until they expire.
 pub(crate) async fn renew(pool: &Pool, is_refresh: bool) {
     if is_refresh && pool.known.get().since.is_some_and(|since| since.elapsed() < KNOWN_FOR) {
         return;
@@ -85,7 +85,7 @@ async fn on_cluster(pool: &Pool) -> Result<Allowed, Error> {
     check(answer.error_code, answer.error_message.as_ref()).map(|()| Allowed(answer.cluster_authorized_operations))
 }
 
-/// The operations on one topic, or those that the user may do on at least one of all.
+/// Returns the operations that the user may perform on the given topic, or else on at least one topic.
 async fn on_topics(pool: &Pool, name: Option<&str>) -> Result<Allowed, Error> {
     let request = |version| {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));

@@ -9,9 +9,9 @@ use serde_json::Value;
 use super::{Failure, Oidc, USER_CLAIM, now_ms, with_query};
 
 const REQUEST_TIME: Duration = Duration::from_secs(10);
-/// The fields of a request that an error's description must not repeat.
+/// The request fields whose values must not appear in an error message.
 const SECRET_FIELDS: [&str; 4] = ["code", "code_verifier", "refresh_token", "token"];
-/// With these errors the provider has not judged the request.
+/// Temporary errors: the provider has neither accepted nor rejected the request.
 const PASSING_ERRORS: [&str; 4] = ["server_error", "temporarily_unavailable", "slow_down", "too_many_requests"];
 
 /// What the discovery document of a provider says.
@@ -145,7 +145,7 @@ fn read(url: &str, answer: Result<(u16, Value), String>) -> Result<Value, Failur
     }
 }
 
-/// Judges an answer by its field `error`, because providers differ in the status: Auth0 uses 403.
+/// Classifies a response by its field `error`, because the HTTP status varies by provider: Auth0 uses 403.
 fn refusal_in<'a>(status: u16, json: &Value, secrets: impl Iterator<Item = &'a str>) -> Option<Failure> {
     let is_final = |error: &&str| (400..500).contains(&status) && status != 429 && !PASSING_ERRORS.contains(error);
     let error = json["error"].as_str().filter(is_final)?;

@@ -168,7 +168,7 @@ async fn find<'a>(visit: &Visit<'a>) -> Result<(&'a Connect, Connector), Error> 
     Ok((workers, found.ok_or_else(|| missing("There is no connector with this name."))?))
 }
 
-/// Returns the connector with only its secrets hidden, or the reason against that. A user with Alter could read the same in the topics
+/// Returns the connector with only its secrets hidden, or the reason why more must be hidden. A user with Alter could read the config in the topics
 /// of a distributed worker of this cluster. A standalone worker has no such topics.
 async fn reveal(visit: &Visit<'_>, workers: &Connect, connector: &Connector) -> Result<Connector, &'static str> {
     let (layout, id) = join(Layout::read(visit.pool(), Some(&[])), workers.cluster_id()).await;
@@ -186,7 +186,7 @@ async fn reveal(visit: &Visit<'_>, workers: &Connect, connector: &Connector) -> 
     workers.reveal(connector).await
 }
 
-/// Whether a member of a group of Connect has one of these parts of a URL in its metadata.
+/// Whether the metadata of a Connect group's member contains one of these URL fragments.
 async fn is_distributed(visit: &Visit<'_>, addresses: &[String]) -> bool {
     let listing = groups::list(visit.pool()).await;
     for group in listing.iter().flat_map(|it| &it.groups).filter(|group| *group.protocol_type == *"connect") {

@@ -1,4 +1,4 @@
-//! The slow checks behind the overview's verdict: the doctor, Kafka Connect and the schema registry.
+//! The slow health checks of the overview page: the doctor, Kafka Connect and the schema registry.
 
 use std::time::Duration;
 

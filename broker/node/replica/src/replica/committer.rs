@@ -1,7 +1,7 @@
 //! The workers of one log dir, which sync its logs and write them back. `queue` decides in which order.
 //!
-//! Each sync ends on its own, and appends that arrive during one share the next. The last idle worker starts another when it
-//! takes a job, and workers then stay. On a simulated node, disk jobs take the place of the workers.
+//! Each sync ends on its own, and appends that arrive during one share the next. When the last idle worker takes a job, it
+//! starts another worker. Idle workers do not exit. On a simulated node, disk jobs take the place of the workers.
 
 mod queue;
 

@@ -71,7 +71,7 @@ async fn ask(node: &ReplicaNode, number: u64, changes: &[Change], patience: Dura
             );
         }
         Err(error) => {
-            tracing::debug!(target: "kafka.server.AlterPartitionManager", "no answer about in-sync replicas: {error}");
+            tracing::debug!(target: "kafka.server.AlterPartitionManager", "no response to a change of the ISR: {error}");
         }
     }
     let mut rows = rows.iter();

@@ -182,7 +182,7 @@ impl Effects {
         };
         let reply = until_applied(|| self.transactions.ask(transactional_id, request.clone())).await;
         if let Ok(TransactionReply::Error(error)) = reply {
-            tracing::debug!(target: "kafka.coordinator.transaction", "the markers of {transactional_id} concern nobody any more: {error}");
+            tracing::debug!(target: "kafka.coordinator.transaction", "the markers of {transactional_id} are no longer needed: {error}");
         }
     }
 

@@ -182,7 +182,7 @@ impl Sender for AdditionSender {
             AddPartitionsToTxnResponse::decode(&mut answer, ADD_PARTITIONS_VERSION).map_err(io::Error::other)
         };
         let mut response = asked.await.unwrap_or_else(|error| {
-            tracing::debug!(target: "kafka.coordinator.transaction", "the coordinator, broker {coordinator}, did not answer: {error}");
+            tracing::debug!(target: "kafka.coordinator.transaction", "the coordinator, broker {coordinator}, did not respond: {error}");
             AddPartitionsToTxnResponse::default()
         });
 

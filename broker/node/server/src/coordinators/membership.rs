@@ -62,7 +62,7 @@ impl Coordinators {
             Ok(TransactionReply::Done) => BTreeMap::new(),
             Ok(TransactionReply::Verified(errors)) => known(errors),
             Ok(TransactionReply::Error(error)) | Err(error) => known(all(&partitions, error)),
-            Ok(reply) => unreachable!("{reply:?} answers another question"),
+            Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         }
     }
 }

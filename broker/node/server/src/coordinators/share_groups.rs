@@ -35,7 +35,7 @@ impl ShareGroups {
             GroupReply::ShareState(step) => {
                 step.map_err(|(error, message)| StateError { error, message: Some(message.into()) })
             }
-            reply => unreachable!("{reply:?} answers another question"),
+            reply => unreachable!("unexpected reply: {reply:?}"),
         }
     }
 

@@ -67,6 +67,6 @@ async fn finish(
         GroupReply::DeleteGroup(deleted) => deleted,
         // The group has got new state meanwhile.
         GroupReply::DeleteShareStateFirst(_) => Err(ResponseError::NonEmptyGroup),
-        reply => unreachable!("{reply:?} answers another question"),
+        reply => unreachable!("unexpected reply: {reply:?}"),
     }
 }

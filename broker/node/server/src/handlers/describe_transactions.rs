@@ -34,7 +34,7 @@ pub(super) async fn handle(
             match context.node.coordinators.transactions.ask(&id, asked).await.settled().await {
                 Ok(TransactionReply::Described(state)) => state,
                 Ok(TransactionReply::Error(error)) | Err(error) => refused(error),
-                Ok(reply) => unreachable!("{reply:?} answers another question"),
+                Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
             }
         }
     };

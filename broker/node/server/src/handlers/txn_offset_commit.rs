@@ -72,7 +72,7 @@ pub(super) async fn handle(
     let reply = context.node.coordinators.groups.ask_as(&group, asked, origin).await;
     reply.map(move |reply| match reply {
         Ok(GroupReply::TxnOffsetCommit(response)) => finish(response),
-        Ok(reply) => unreachable!("{reply:?} answers another question"),
+        Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         Err(error) => {
             for row in failed.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
                 row.error_code = error.code();

@@ -139,7 +139,7 @@ async fn members(node: &Node, group: &str) -> Result<Answer, Failure> {
     let request = GroupRequest::DescribeGroup { client, group: Arc::from(group) };
     match node.coordinators.groups.ask(group, request).await.settled().await {
         Ok(GroupReply::DescribeGroup(described)) => Ok(Answer::Members(described.members.len())),
-        Ok(reply) => unreachable!("{reply:?} answers another question"),
+        Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
         Err(error) => Err(failed(node, &errors::name(error.code()))),
     }
 }

@@ -2,12 +2,12 @@
 
 use milena_metadata::authorizer::Authorizer;
 
-/// The claims that the usual providers assign themselves.
+/// The claims that common providers assign, so that users cannot choose them.
 const ASSIGNED: [&str; 8] = ["sub", "oid", "uid", "azp", "appid", "cid", "client_id", "clientId"];
 /// The claims whose values have an `@`.
 const ADDRESSES: [&str; 2] = ["email", "upn"];
 
-/// The rest of a warning that begins with the listener's name. `claim` names the user in a token.
+/// Returns the text of the warning, without the listener's name. `claim` is the token's claim for the user name.
 pub(super) fn warning(authorizer: Option<&Authorizer>, claim: Option<&str>) -> Option<String> {
     let claim = claim.filter(|claim| !ASSIGNED.contains(claim))?;
     let users = authorizer?.super_users.iter().map(ToString::to_string).filter(|it| it.starts_with("User:"));

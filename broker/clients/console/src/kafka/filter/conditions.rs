@@ -6,7 +6,7 @@ use regex::Regex;
 use serde_json::Value;
 
 const EXAMPLE: &str = "such as customer.id=42 and total>100";
-/// The most fields that a result shows as columns, and the most characters of each.
+/// Maximum fields that a result shows as columns, and maximum characters per column.
 const COLUMNS_MAX: usize = 4;
 const CHARS_MAX: usize = 100;
 
@@ -46,7 +46,7 @@ enum Operator {
     Orders([Ordering; 2]),
 }
 
-/// What a search has met of the fields that its conditions name.
+/// Statistics of a search about the fields in its conditions.
 #[derive(Default)]
 pub(crate) struct Census {
     pub(crate) records: u64,

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// The syncs that run at once. A cloud volume needs milliseconds for each, and serves many in parallel.
+/// Maximum concurrent syncs. A cloud volume needs milliseconds for each, and serves many in parallel.
 pub(super) const WORKERS_MAX: usize = 16;
 
-/// What a log asks for. Each value includes the ones before it.
+/// The work that a log has requested. Each variant includes the work of the earlier variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     /// One piece of [`milena_storage::Log::write_back_handle`].

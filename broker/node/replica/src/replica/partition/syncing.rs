@@ -1,6 +1,6 @@
 //! Syncing a partition: who asks for it, and what follows when its bytes are on stable storage, or never will be.
 //!
-//! A worker of the committer runs it: the append lock is held before and after the disk's work, not during it.
+//! A worker of the committer runs the sync. It holds the append lock before and after the IO, but not during it.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;

@@ -161,7 +161,7 @@ impl StateSender {
             R::Response::decode(&mut answer, version).map_err(io::Error::other)
         };
         let note = |error: &io::Error| {
-            tracing::debug!(target: "kafka.coordinator.share", "the coordinator, broker {broker}, did not answer: {error}");
+            tracing::debug!(target: "kafka.coordinator.share", "the coordinator, broker {broker}, did not respond: {error}");
         };
         asked.await.inspect_err(note).ok()
     }

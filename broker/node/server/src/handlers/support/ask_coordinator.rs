@@ -65,7 +65,7 @@ pub(crate) async fn ask_for_producer(
     answer.map(|reply| match reply {
         Ok(TransactionReply::Producer(producer)) => Ok(producer),
         Ok(TransactionReply::Error(error)) | Err(error) => Err(error),
-        Ok(reply) => unreachable!("{reply:?} answers another question"),
+        Ok(reply) => unreachable!("unexpected reply: {reply:?}"),
     })
 }
 

@@ -61,7 +61,7 @@ async fn commit(node: &Node, name: &Arc<str>, steps: &[Step]) -> Result<Copied, 
     let request = GroupRequest::CopyOffsets { group: Arc::clone(name), offsets: steps.iter().map(copied).collect() };
     match node.coordinators.groups.ask(name, request).await.settled().await? {
         GroupReply::CopyOffsets(copied) => copied,
-        reply => unreachable!("{reply:?} answers another question"),
+        reply => unreachable!("unexpected reply: {reply:?}"),
     }
 }
 
@@ -70,7 +70,7 @@ async fn set_start_offsets(node: &Node, name: &Arc<str>, steps: &[Step]) -> Resu
     let request = GroupRequest::DescribeShareGroup { group: Arc::clone(name) };
     let (epoch, has_members) = match node.coordinators.groups.ask(name, request).await.settled().await? {
         GroupReply::DescribeShareGroup(it) => ((it.error_code == 0).then_some(it.group_epoch), !it.members.is_empty()),
-        reply => unreachable!("{reply:?} answers another question"),
+        reply => unreachable!("unexpected reply: {reply:?}"),
     };
     let mut present = start_offsets(node, name, steps).await?;
 
