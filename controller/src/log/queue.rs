@@ -128,7 +128,9 @@ impl Shared {
             };
             let result = write_batch(&mut segments, batch.make_contiguous());
             if let Err(error) = &result {
-                tracing::error!("Metadata log failed: {error}");
+                tracing::error!(
+                    "Metadata log failed: {error}. Free disk space or replace the disk, and restart this node"
+                );
             }
             for request in batch {
                 (request.callback)(result.as_ref().map_err(|error| io::Error::other(error.to_string())).copied());

@@ -341,7 +341,11 @@ impl Starts {
                     state.stage = Stage::Kept;
                 }
             }
-            Err(error) => tracing::warn!("{} cannot be written: {error}", self.file.display()),
+            Err(error) => tracing::warn!(
+                "{} cannot be written: {error}. The controller needs this file to detect an outdated copy of a disk. \
+                 Check the free space and the file's owner",
+                self.file.display()
+            ),
         }
         // The controller stops even if the note could not be written: the others refuse its next start, too.
         if is_refused {

@@ -103,7 +103,7 @@ async fn accept(
                 }
                 Err(error) => {
                     if is_out_of_descriptors(&error) {
-                        tracing::error!("The controller cannot accept a connection: {error}");
+                        tracing::error!("The controller cannot accept a connection: {error}. Raise ulimit -n");
                     }
                     tokio::time::sleep(RETRY_ACCEPT).await;
                 }

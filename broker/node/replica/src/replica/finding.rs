@@ -241,7 +241,8 @@ impl Replicas {
             ),
             (_, Some(stray), _) => tracing::error!(
                 target: "kafka.log.LogManager",
-                "{name} stays offline: its log is quarantined as {}",
+                "{name} stays offline: its log is quarantined as {}. To restore its records, stop the broker, rename \
+                 that directory to {name}, and start the broker",
                 stray.path.display()
             ),
             (_, _, Some(old)) => tracing::error!(

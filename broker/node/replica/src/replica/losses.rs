@@ -41,7 +41,8 @@ impl Replicas {
         if is_elected {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "{}-{index} starts with an empty log: no running replica has its records", topic.name
+                "{}-{index} starts with an empty log: no running replica has its records. Its earlier records are lost \
+                 unless an offline replica or a backup has them (see docs/recovery.md)", topic.name
             );
         }
         is_elected || Others::of(partition, id) == Others::InSync

@@ -71,7 +71,7 @@ pub trait TopicSettings: Send + Sync + std::fmt::Debug {
 fn lead_or_follow(partition: &Partition, registration: &PartitionRegistration, image: &MetadataImage) {
     if let Err(error) = partition.follow_metadata(registration, image) {
         let name = &partition.topic_partition;
-        tracing::error!(target: "state.change.logger", "Cannot apply a metadata change to {name}: {error}");
+        tracing::error!(target: "state.change.logger", "Cannot apply a metadata change to {name}: {error}. Check its disk");
     }
 }
 

@@ -554,7 +554,11 @@ fn code_of(error: &AppendFailure) -> ResponseError {
             ResponseError::InvalidTxnState
         }
         AppendFailure::Log(error) => {
-            tracing::error!(target: "kafka.coordinator", "The log rejected a coordinator's records: {error}");
+            tracing::error!(
+                target: "kafka.coordinator",
+                "The log rejected a coordinator's records, so a request failed: {error}. If the records are too \
+                 large, raise max.message.bytes of the internal topic"
+            );
             ResponseError::UnknownServerError
         }
     }

@@ -73,7 +73,8 @@ impl Partition {
         if !self.is_offline() && !self.is_retired() {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "{} is now offline on this broker (other partitions are not affected): {reason}", self.topic_partition
+                "{} is now offline on this broker (other partitions are not affected): {reason}. Run \
+                 \"milena doctor\", and see docs/recovery.md", self.topic_partition
             );
         }
         self.fail();

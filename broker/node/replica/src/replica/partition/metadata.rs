@@ -89,7 +89,7 @@ impl Partition {
             && let Err(error) = self.lead_or_follow(log, &registration, &image)
         {
             let name = &self.topic_partition;
-            tracing::error!(target: "state.change.logger", "Cannot apply a metadata change to {name}: {error}");
+            tracing::error!(target: "state.change.logger", "Cannot apply a metadata change to {name}: {error}. Check its disk");
         }
     }
 

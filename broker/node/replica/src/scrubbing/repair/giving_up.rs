@@ -151,6 +151,10 @@ impl Scrubber {
     }
 
     fn log_loss(target: &Target, lost: &[Range<Offset>], reason: &str) {
-        tracing::error!(target: TARGET, "The offsets {} of {} are lost: {reason}", describe(lost), target.name);
+        tracing::error!(
+            target: TARGET,
+            "The offsets {} of {} are lost: {reason}. Look for a copy with \"milena storage aside\", or in a backup",
+            describe(lost), target.name
+        );
     }
 }

@@ -62,7 +62,11 @@ pub(crate) fn code_of(error: &PartitionError) -> ResponseError {
         PartitionError::Storage(StorageError::Offline | StorageError::Broken(_)) => ResponseError::KafkaStorageError,
         // Retention or the deletion of a topic can remove a file between the plan of a read and the read.
         PartitionError::Storage(StorageError::Disk(error)) if error.source.kind() == ErrorKind::NotFound => {
-            tracing::warn!(target: "kafka.server.ReplicaManager", "{error}");
+            tracing::warn!(
+                target: "kafka.server.ReplicaManager",
+                "A request did not find a log file, probably because retention or a topic deletion removed it: \
+                 {error}. If this repeats, run \"milena verify\""
+            );
             ResponseError::KafkaStorageError
         }
         PartitionError::Storage(error) => {
