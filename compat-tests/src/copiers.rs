@@ -26,7 +26,7 @@ const REASSIGNMENTS_PER_KILL: u32 = 5;
 /// A copier that stands still for so long has outlasted its transaction's timeout.
 const STALL: Duration = trace::TRANSACTION_TIMEOUT.saturating_add(Duration::from_secs(5));
 /// Part of the line that a coordinator logs when it aborts a transaction.
-const TIMED_OUT: &str = "takes longer than its timeout and is aborted";
+const TIMED_OUT: &str = "because it exceeded its timeout";
 
 /// What the command line says.
 #[derive(Args)]

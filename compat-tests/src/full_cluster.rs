@@ -53,9 +53,10 @@ const BALLAST_MIB: u64 = 16;
 /// After a cure, all replicas must take this much again.
 const ROOM_MIB: usize = 8;
 const STORAGE_ERROR: i16 = 56;
-const NO_ROOM: &str = "ERROR no room for ";
+const NO_ROOM: &str = "ERROR No disk space left for ";
 /// The ERROR lines that the page lists for a full disk.
-const ERRORS: &[&str] = &["no room for ", "is offline until there is room", "The disk of the metadata log is full"];
+const ERRORS: &[&str] =
+    &["No disk space left for ", "is offline until disk space is freed", "The disk of the metadata log is full"];
 
 /// Deleted files keep their usual delay of a minute, which a full disk must not wait for.
 const CONFIG: Config = &[("log.initial.task.delay.ms", "0")];

@@ -24,9 +24,9 @@ use crate::{
 /// The last one appears if a broker keeps a reassigned log because a remaining replica has the planted hole.
 pub(super) const ERRORS: &[&str] = &[
     " is corrupt",
-    "A scrub has found damage",
-    "has damage that cannot be repaired",
-    "The old log of large-plain-0 is kept",
+    "A scrub (check of the stored data) found corruption",
+    "has corrupt or missing data that cannot be repaired",
+    "The old log of large-plain-0 may have the last copy",
 ];
 const BLOCK_BYTES: usize = 4096;
 

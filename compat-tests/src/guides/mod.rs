@@ -37,8 +37,10 @@ const GUIDES: [&str; 11] = [
 /// The gate leaves these out. One waits for the cut-over from a Kafka, and the others need Telegraf or an identity provider.
 const SLOW: [&str; 3] = ["moving-from-a-hosted-kafka", "metrics-pipeline", "sign-in"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
-const ERRORS: &[(&str, &[&str])] =
-    &[("recovery", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
+const ERRORS: &[(&str, &[&str])] = &[
+    ("recovery", &["The log of orders-0 is missing"]),
+    ("see-and-steer", &["no longer has a registration for broker 4"]),
+];
 const TIMEOUT_SECONDS: &str = "300";
 
 /// True if every guide does what its page says. Those in [`SLOW`] run with `all`, or if `only` names them.

@@ -48,8 +48,8 @@ const ROLL_TIMEOUT_SECONDS: u32 = 40;
 /// Parts of the ERROR lines that a case causes.
 pub(super) fn errors(case: &str) -> &'static [&'static str] {
     match case {
-        "scaling" => &["The controller has no broker 100"],
-        "guide" => &["The controller has no broker 101"],
+        "scaling" => &["no longer has a registration for broker 100"],
+        "guide" => &["no longer has a registration for broker 101"],
         _ => &[],
     }
 }

@@ -147,7 +147,9 @@ pub(super) fn new_passwords(site: &Site) -> Outcome {
 
     api::call("PATCH", "secrets/sasl", &json!({"stringData": {"node-password": "new", "admin-password": "newer"}}))?;
     site.install(&values)?;
-    until("a node warns", || require(site.logs("kafka-0")?.contains("admin exists with another password"), "its log"))?;
+    until("a node warns", || {
+        require(site.logs("kafka-0")?.contains("admin already exists with a different password"), "its log")
+    })?;
     require_failure(site.exec("kafka-0", &list), "Authentication failed")?;
     site.exec(
         "kafka-0",

@@ -211,7 +211,7 @@ pub(super) fn late_producer(pair: &mut Pair) -> Outcome {
     topics::append(&pair.source, ORDERS, 0, 3)?;
     pair.until_progress(ORDERS, "three late records", |progress| progress.late_records == Some(3))?;
     pair.run("--delete")?;
-    until("the mirror is gone", || pair.launch("--describe")?.refuses("no mirror"))?;
+    until("the mirror is gone", || pair.launch("--describe")?.refuses(&format!("The mirror {MIRROR} does not exist")))?;
     topics::require_logs(&pair.target, ORDERS, &before)
 }
 

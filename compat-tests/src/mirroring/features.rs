@@ -25,7 +25,7 @@ use crate::{
     zookeeper::setup::require,
 };
 
-const NO_ROOM: &str = "no room for ";
+const NO_ROOM: &str = "No disk space left for ";
 
 /// Messages of the formats 0 and 1 keep their bytes, plain and compressed, also after a restart.
 pub(super) fn old_formats(pair: &mut Pair) -> Outcome {
@@ -151,7 +151,7 @@ fn reassign(site: &Site, replicas: &[i32]) -> Outcome {
 
 /// A broker that leads a part of the copy leaves the target under load.
 pub(super) fn decommission(pair: &mut Pair) -> Outcome {
-    pair.errors.declare(&["The controller has no broker 2"]);
+    pair.errors.declare(&["no longer has a registration for broker 2"]);
     pair.boot()?;
     under_load(pair, |pair| {
         let leads = topics::leaders(&pair.target, TOPIC)?.contains(&pair.target.node(2).bootstrap());
@@ -182,7 +182,7 @@ pub(super) fn full_disk(pair: &mut Pair) -> Outcome {
     let disk = LoopDisk::create(48)?;
     let (node, data) = (pair.target.node(1), disk.log_dir()?);
     node.add_settings(&format!("log.dirs={}\nmetadata.log.dir={}\n", data.display(), node.data_dir().display()))?;
-    pair.errors.declare(&[NO_ROOM, "is offline until there is room"]);
+    pair.errors.declare(&[NO_ROOM, "is offline until disk space is freed"]);
     pair.boot_with_orders()?;
 
     disk.fill()?;

@@ -44,12 +44,12 @@ pub(super) fn lost_coordinator(pair: &mut Pair) -> Outcome {
     pair.source.stop(&[2])?;
 
     let printed = pair.until_described("__consumer_offsets-0 has no leader at the source")?;
-    require_words(&printed, &["Not seen", "billing was last seen"])?;
+    require_words(&printed, &["Unverified", "billing was last seen"])?;
     let doctor = Running::milena(&pair.target.tools, &pair.target.bootstrap(), "doctor")?.output()?;
-    require_words(&doctor, &["has not seen everything", "group billing"])?;
-    pair.launch("--stop")?.refuses("has not begun")?;
+    require_words(&doctor, &["could not compare some group offsets", "group billing"])?;
+    pair.launch("--stop")?.refuses("has not started")?;
     pair.launch("--verify")?.refuses("NOT COMPARED groups")?;
-    require_words(&pair.run("--stop --force")?, &["Not seen", "group billing"])
+    require_words(&pair.run("--stop --force")?, &["Unverified", "group billing"])
 }
 
 /// The group is reset at the source in one partition, and is behind in another one.

@@ -62,7 +62,7 @@ pub(super) fn after_disaster(pair: &mut Pair) -> Outcome {
 
     turn(pair)?;
     pair.launch("--start --topics .*")?.refuses("10 to 12 of partition 0, the offsets 10 to 13 of partition 2")?;
-    pair.launch("--recover --topics orders")?.refuses("orders-2: the offsets 0 to 13 go aside")?;
+    pair.launch("--recover --topics orders")?.refuses("orders-2: the offsets 0 to 13 are quarantined")?;
     topics::require_logs(&pair.target, ORDERS, &before)?;
 
     pair.run("--recover --topics orders --yes")?;
@@ -139,7 +139,7 @@ pub(super) fn tiered(pair: &mut Pair) -> Outcome {
 
     turn(pair)?;
     pair.launch("--start --topics .*")?.refuses("only this cluster has")?;
-    pair.launch("--recover --topics orders --yes")?.refuses("Nothing is deleted: the tier")?;
+    pair.launch("--recover --topics orders --yes")?.refuses("Nothing was deleted: remote storage")?;
     require(topics::offsets(&pair.target, ORDERS)?[0].start == 0, "the topic has its first record")?;
     pair.run("--recover --topics orders --yes --force").map(drop)
 }

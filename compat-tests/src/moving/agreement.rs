@@ -167,7 +167,7 @@ pub(super) fn kafka_still_runs(site: &mut Site) -> Outcome {
         site.stop(ids)?;
         site.without_change(ids, |site| {
             site.launch(Milena, ids)?;
-            let words = "node 3 (Apache Kafka runs there)";
+            let words = "node 3 (Apache Kafka is running there)";
             ids.iter().try_for_each(|id| until(|| require(has_waited(site, *id, words), words)))
         })
     };

@@ -145,7 +145,7 @@ fn cut_over(pair: &Pair, old: &Registry, new: &Registry) -> Outcome {
         last.is_some_and(|(_, value)| value.is_empty()),
         &format!("a tombstone with Karapace's key, not {last:?}"),
     )?;
-    schemas(&pair.target, "--verify", old, new)?.refuses("karapace, version 1: the new registry lacks it")
+    schemas(&pair.target, "--verify", old, new)?.refuses("karapace, version 1: it is missing from the new registry")
 }
 
 /// Copies the registry of `site`: once with a kill, once to the end, and once more.

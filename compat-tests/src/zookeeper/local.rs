@@ -42,7 +42,7 @@ pub(super) fn one_cluster_on_one_host(place: &Place<'_>) -> Outcome {
     place.tool("zookeeper-server-stop")?;
     let mut late = place.node(4)?;
     late.add_settings("min.insync.replicas=2\nzookeeper.connection.timeout.ms=100\n")?;
-    place.refuses(&mut late, "which min.insync.replicas=2 implies")
+    place.refuses(&mut late, "because min.insync.replicas=2 implies")
 }
 
 pub(super) fn stopped_and_deleted_clusters(place: &Place<'_>) -> Outcome {

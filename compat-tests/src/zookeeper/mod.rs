@@ -75,10 +75,10 @@ fn killed_while_forming(place: &Place<'_>) -> Outcome {
     let steps: [fn(&Node) -> bool; 7] = [
         |node| node.data_dir().join("milena-meeting.json").exists(),
         |node| node.data_dir().join("meta.properties").exists(),
-        |node| node.log().contains("founds the cluster"),
+        |node| node.log().contains("creates the cluster"),
         |node| node.log().contains("joins the cluster"),
-        |node| node.log().contains("observes the metadata quorum"),
-        |node| node.log().contains("takes part in the metadata quorum"),
+        |node| node.log().contains("joins the metadata quorum as an observer"),
+        |node| node.log().contains("has joined the metadata quorum"),
         |node| node.log().contains("The voters of the metadata quorum are now"),
     ];
     for (round, has_reached) in steps.into_iter().enumerate() {
@@ -150,7 +150,7 @@ fn generated_ids(place: &Place<'_>) -> Outcome {
     // A node that is stopped keeps its id.
     nodes[0].stop()?;
     place.start(&mut nodes[3])?;
-    until_logged(&nodes[3], "has no broker.id, and takes 1003")?;
+    until_logged(&nodes[3], "has no broker.id, so it uses the generated id 1003")?;
     nodes[3].stop()?;
     nodes[3].add_settings("zookeeper.connect=\n")?;
     place.launch(&mut nodes[3])?;
@@ -175,11 +175,11 @@ fn ensemble_comes_and_goes(place: &Place<'_>) -> Outcome {
     let mut nodes = place.nodes(3)?;
     for node in &mut nodes {
         place.launch(node)?;
-        until_logged(node, "looks for the others in ZooKeeper")?;
+        until_logged(node, "is looking for the other nodes in ZooKeeper")?;
     }
     let zookeeper = ZooKeeper::start(place.tools, port)?;
     let founded = one_cluster(&mut nodes, 3)?;
-    until_logged(&nodes[0], "ZooKeeper can be switched off")?;
+    until_logged(&nodes[0], "You can shut down ZooKeeper")?;
     place.tool(&format!(
         "topics --bootstrap-server {} --create --topic kept --replication-factor 3",
         nodes[2].bootstrap()
@@ -213,7 +213,7 @@ fn file_with_replicas(place: &Place<'_>) -> Outcome {
     let mut nodes = (1..=3).map(node).collect::<Outcome<Vec<_>>>()?;
     for node in &mut nodes {
         place.launch(node)?;
-        until_logged(node, "looks for the others in ZooKeeper")?;
+        until_logged(node, "is looking for the other nodes in ZooKeeper")?;
     }
     let zookeeper = ZooKeeper::start(place.tools, port)?;
     let founded = one_cluster(&mut nodes, 3)?;
@@ -223,7 +223,7 @@ fn file_with_replicas(place: &Place<'_>) -> Outcome {
     nodes[2].kill()?;
     nodes[2] = node(3)?;
     nodes[2].add_settings("zookeeper.connection.timeout.ms=100\n")?;
-    place.refuses(&mut nodes[2], "which default.replication.factor=3 implies")?;
+    place.refuses(&mut nodes[2], "because default.replication.factor=3 implies")?;
 
     // The running nodes enter a local roster, and leave it for a ZooKeeper that starts later.
     let until_entered = || until(|| place.tool(&format!("topics --zookeeper {} --list", place.connect)));
@@ -237,7 +237,7 @@ fn file_with_replicas(place: &Place<'_>) -> Outcome {
     let empty = format!("zookeeper.connect={}\nzookeeper.connection.timeout.ms=120000\n", place.below(0).connect);
     nodes.iter().try_for_each(|node| node.add_settings(&empty))?;
     place.launch(&mut nodes[2])?;
-    until_logged(&nodes[2], "ZooKeeper names no cluster")?;
+    until_logged(&nodes[2], "No cluster is registered in ZooKeeper")?;
     thread::sleep(Duration::from_secs(4));
     nodes[..2].iter_mut().try_for_each(|node| place.launch(node))?;
     require(one_cluster(&mut nodes, 3)? == founded, "the new node joins the old cluster")
@@ -310,7 +310,7 @@ fn no_ensemble(place: &Place<'_>) -> Outcome {
         let mut lone = place.at(format!("{host}:{port}")).node(1)?;
         lone.add_settings(&format!("zookeeper.connection.timeout.ms={timeout_ms}\n"))?;
         place.start(&mut lone)?;
-        until_logged(&lone, "starts as a cluster of its own")?;
+        until_logged(&lone, "starts as a separate single-node cluster")?;
         // A formatted directory starts without asking.
         lone.stop()?;
         lone.add_settings(&format!("zookeeper.connect={}\n", several.connect))?;

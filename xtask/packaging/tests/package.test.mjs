@@ -9,13 +9,13 @@ import { start } from "milena-broker";
 test("errors have their cause", async (t) => {
   await assert.rejects(start({ overrides: { "num.partition": 3 } }), /did you mean num.partitions/);
   // @ts-expect-error: JavaScript has no type check that would find this typo.
-  await assert.rejects(start({ node: 3 }), /node is no option/);
+  await assert.rejects(start({ node: 3 }), /node is not an option/);
 
   const milena = await start({ nodes: 3 });
   t.after(milena.stop);
   assert.equal(await (await fetch(`${milena.nodes[1].schemaRegistryUrl}/subjects`)).text(), "[]");
   await Promise.all([milena.pause(2), milena.resume(2), milena.kill(2), milena.start(2)]);
-  await assert.rejects(milena.start(2), /running already/);
+  await assert.rejects(milena.start(2), /already running/);
 
   await milena.stop();
   assert.ok(!existsSync(milena.nodes[0].log));

@@ -24,7 +24,7 @@ def test_errors_have_their_cause() -> None:
     with Cluster(nodes=3) as cluster:
         for action in [cluster.pause, cluster.resume, cluster.kill, cluster.start]:
             action(2)
-        with pytest.raises(MilenaError, match="running already"):
+        with pytest.raises(MilenaError, match="already running"):
             cluster.start(2)
     assert not Path(cluster.nodes[0].log).parent.exists()
     with pytest.raises(MilenaError, match="has stopped"):

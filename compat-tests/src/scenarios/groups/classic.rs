@@ -25,7 +25,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("classic_group/protocols", protocols),
     shared("classic_group/followers-wait-for-the-leader", waiting),
     shared("classic_group/assignments-that-do-not-fit", too_large)
-        .causes_errors(&["records were refused: The record batch size"]),
+        .causes_errors(&["rejected a coordinator's records, so a request failed: The record batch size"]),
     shared("classic_group/static-members", static_members),
     shared("classic_group/static-members-leave", static_members_leave),
 ];
