@@ -293,7 +293,7 @@ async fn a_node_that_is_to_join_and_is_told_of_nobody_but_itself_says_why_it_wai
     let mut nodes = Node::new(1);
     let joining = nodes[0].start().await;
     let reason = timeout(ENOUGH, joining.refused()).await.expect("it says so");
-    assert!(reason.contains("names only this node") && reason.contains("--standalone"), "{reason}");
+    assert!(reason.contains("lists only this node") && reason.contains("--standalone"), "{reason}");
     stop(joining).await;
 
     nodes[0].disk = empty_disk();

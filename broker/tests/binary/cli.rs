@@ -244,8 +244,8 @@ fn a_bad_start_is_one_line_and_touches_nothing() {
         dir.path(),
         &["--override", "authorizer.class.name=com.example.Authorizer"],
         &[],
-        "authorizer.class.name=com.example.Authorizer is not supported: an authorizer written in Java cannot run in \
-         this broker; it has org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "authorizer.class.name=com.example.Authorizer is not supported: a Java authorizer cannot run in this broker; \
+         use the built-in org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     );
 }
 
@@ -297,18 +297,18 @@ fn arguments_that_people_try_first_get_an_answer_that_helps() {
         dir.path(),
         &["--port", "9092"],
         &[],
-        "--port is no option: write --override listeners=PLAINTEXT://localhost:9092",
+        "--port is not an option: use --override listeners=PLAINTEXT://localhost:9092",
     );
     let meant = "topic is neither a command nor a file: did you mean milena topics?";
     refused_start(dir.path(), &["topic"], &[], meant);
     refused_start(dir.path(), &["topic", "--bootstrap-server", "localhost:1", "--list"], &[], meant);
-    refused_start(dir.path(), &["node.id=3"], &[], "node.id=3 is no file: write --override node.id=3");
-    refused_start(dir.path(), &["-node.id=3"], &[], "--node.id is no option: write --override node.id=3");
+    refused_start(dir.path(), &["node.id=3"], &[], "node.id=3 is not a file: use --override node.id=3");
+    refused_start(dir.path(), &["-node.id=3"], &[], "--node.id is not an option: use --override node.id=3");
     refused_start(
         dir.path(),
         &["server1.properties", "server2.properties"],
         &[],
-        "a broker reads one file, and server2.properties is the second one: start one broker for each file, or add \
+        "a broker reads only one file, and server2.properties is a second file: start one broker for each file, or set \
          single values with --override key=value",
     );
 }
@@ -534,7 +534,10 @@ fn check_warns_of_a_replication_factor_that_one_broker_cannot_meet() {
     let (code, out, _) = outcome(&check.args(["check", "a.properties"]).current_dir(&dir).output().unwrap());
     assert_eq!(code, 0);
     assert!(out.contains("warning: default.replication.factor=2 is more than the number of brokers"), "{out}");
-    assert!(out.contains("warning: offsets.topic.replication.factor=3 needs as many brokers"), "{out}");
+    assert!(
+        out.contains("warning: offsets.topic.replication.factor=3 is more than the current number of brokers"),
+        "{out}"
+    );
 }
 
 #[test]

@@ -139,7 +139,7 @@ fn a_fixture_kills_starts_pauses_and_resumes_nodes() {
     fixture.act("resume 1");
     assert_ne!(state_of(&pid), Some('T'));
     for (command, error) in
-        [("start 1", "running already"), ("kill 4", "does not exist"), ("stop 1", "expected kill N")]
+        [("start 1", "already running"), ("kill 4", "does not exist"), ("stop 1", "expected kill N")]
     {
         assert!(fixture.ask(command)["error"].as_str().unwrap().contains(error), "{command}");
     }
@@ -184,7 +184,7 @@ fn a_given_directory_keeps_its_data_and_its_ports() {
     second.stop();
 
     let grown = run(&mut dev(dir.path(), &format!("{words} --nodes 3 -- true")));
-    assert!(grown.code == Some(1) && grown.stderr.contains("is 1. Keep it"), "{grown:?}");
+    assert!(grown.code == Some(1) && grown.stderr.contains("is 1. Use that number"), "{grown:?}");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_wrong_option_or_topic_fails_with_its_cause() {
     for (words, cause) in [
         ("--topic orders:three", "--topic orders:three: expected NAME"),
         ("--topic a/b", "Topic name is invalid"),
-        ("--topic a --topic a:2", "named twice"),
+        ("--topic a --topic a:2", "specified twice"),
         ("--topic a:1:3", "needs --nodes 3"),
         ("--topic a:0", "the topic a cannot be created: Number of partitions"),
         ("--nodes 3 --topic a:1:1:compacted", "cleanup.policy"),

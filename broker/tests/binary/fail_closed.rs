@@ -73,7 +73,7 @@ fn a_listener_that_the_dynamic_configs_lack_stays_closed() {
     let rehearsal = storage("adopt --dry-run");
     assert!(rehearsal.code == Some(1) && format!("{rehearsal:?}").contains("listener OPEN"), "{rehearsal:?}");
     let refused = refusal(&mut nodes);
-    assert!(refused.contains("adoption is refused") && refused.contains("listener OPEN"), "{refused}");
+    assert!(refused.contains("cannot be adopted") && refused.contains("listener OPEN"), "{refused}");
 }
 
 /// Burrow reported no lag after such a move.

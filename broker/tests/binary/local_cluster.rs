@@ -40,16 +40,16 @@ fn a_local_cluster_survives_a_killed_broker_and_stops_as_one() {
     // A second one here wrote new ports into the files of the first.
     let second = milena().arg("cluster").current_dir(dir.path()).output().unwrap();
     assert_eq!(second.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&second.stderr).contains("runs in milena-cluster already"), "{second:?}");
+    assert!(String::from_utf8_lossy(&second.stderr).contains("is already running in milena-cluster"), "{second:?}");
 
     Client::connect(servers[0]).create_topic("before", 3, &[]);
     check_the_warning_of_single_replicas(servers[0], &dir.path().join("milena-cluster/node-2.log"));
     kill_process(pids[0], Signal::KILL).unwrap();
-    cluster.until_printed("has ended");
+    cluster.until_printed("has exited");
     let printed = cluster.stdout();
-    let said = printed.lines().find(|line| line.contains("has ended")).unwrap();
+    let said = printed.lines().find(|line| line.contains("has exited")).unwrap();
     assert!(
-        said.starts_with("Node 1 has ended") && said.ends_with("milena milena-cluster/node-1.properties"),
+        said.starts_with("Node 1 has exited") && said.ends_with("milena milena-cluster/node-1.properties"),
         "{said}"
     );
     Client::connect(servers[1]).create_topic("after", 3, &[]);

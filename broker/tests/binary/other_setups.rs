@@ -43,7 +43,10 @@ fn a_listeners_variable_with_a_single_underscore_gets_the_true_reason() {
         ("KAFKA_LISTENER_NAME_FROM_HOST_MAX_CONNECTIONS", "100"),
     ];
     let printed = run(milena().arg("check").envs(variables).current_dir(&dir)).stdout;
-    assert!(printed.contains("doubled in a variable's name: listener.name.from.host.max.connections"), "{printed}");
+    assert!(
+        printed.contains("doubled in the name of an environment variable: listener.name.from.host.max.connections"),
+        "{printed}"
+    );
 }
 
 /// Three containers without a replication factor kept each group and each transaction on one broker.

@@ -208,7 +208,7 @@ fn an_existing_topic_is_only_read_until_it_is_safe_to_write() {
 
     let mut client = Client::connect(nodes.address(1));
     let member_id = until("the old registry has joined", || join_as_a_registry(&mut client));
-    http.is_read_only("another registry");
+    http.is_read_only("another schema registry");
     let leave = LeaveGroupRequest::default().with_group_id(text("schema-registry").into()).with_member_id(member_id);
     client.send(ApiKey::LeaveGroup, 1, &leave);
     assert_eq!(client.receive::<LeaveGroupResponse>(ApiKey::LeaveGroup, 1).error_code, 0);

@@ -69,7 +69,7 @@ fn a_leader_says_why_a_group_skips_records() {
     fs::write(&file, r#"{"version":1,"partitions":[{"topic":"jobs","partition":0,"offset":2}]}"#).unwrap();
     nodes.run(&format!("delete-records --offset-json-file {}", file.display()));
     assert_eq!(nodes.run(TAKE_ONE), "2\n");
-    nodes.until_printed(1, "skips records of jobs-0: its offsets from 0 to 1 were deleted");
+    nodes.until_printed(1, "skips records of jobs-0: offsets 0 to 1 were deleted");
 
     // As after an unclean election, the log is shorter than the group knows it.
     nodes.run(&format!("{RESET} --topic jobs --to-latest"));
@@ -82,7 +82,7 @@ fn a_leader_says_why_a_group_skips_records() {
     fs::write(segment, older).unwrap();
     nodes.start(1);
     let _consumer = milena_test_nodes::Process::spawn("the consumer", &mut nodes.command(TAKE_ONE));
-    nodes.until_printed(1, "it waits for offset 8, which lies beyond the log end");
+    nodes.until_printed(1, "the group is waiting for offset 8, which is beyond the log end");
 }
 
 /// The application then read its input again on top of its old state.

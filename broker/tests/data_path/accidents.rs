@@ -79,7 +79,7 @@ fn an_unfinished_copy_without_its_log_is_kept() {
     fs::write(copy.join("unfinished-move"), "").unwrap();
 
     let broker = node.start();
-    assert!(broker.said.contains("ERROR t-0 stays offline: its log lies in"), "{}", broker.said);
+    assert!(broker.said.contains("ERROR t-0 stays offline: its log is quarantined as"), "{}", broker.said);
     assert!(segment(&node.directories("t-0.").remove(0), 3).exists());
 }
 
@@ -106,7 +106,7 @@ fn what_a_recovery_cuts_lies_aside_until_the_operator_removes_it() {
     let broker = node.start();
     assert_eq!(next_offset(&broker), 1);
     let doctor = || run(milena().args(["doctor", "--bootstrap-server", &broker.address])).stdout;
-    until("the doctor names them", || doctor().contains("Records lie aside").then_some(()));
+    until("the doctor names them", || doctor().contains("A log dir has quarantined records").then_some(()));
 
     let listing = aside(&node, &[]).stdout;
     let paths: Vec<&str> = listing.lines().filter_map(|line| Some(line.split_once(" bytes  ")?.1)).collect();
@@ -115,7 +115,7 @@ fn what_a_recovery_cuts_lies_aside_until_the_operator_removes_it() {
     assert_eq!(aside(&node, &["--remove", paths[0], log.to_str().unwrap()]).code, Some(1));
     assert!(Path::new(paths[0]).exists() && log.exists(), "a wrong path removes nothing");
     assert_eq!(aside(&node, &["--remove", paths[0], paths[1]]).code, Some(0));
-    assert_eq!(aside(&node, &[]).stdout, "Nothing lies aside.\n");
+    assert_eq!(aside(&node, &[]).stdout, "No quarantined records.\n");
 
     broker.end("TERM");
     fs::remove_dir_all(&node.log_dirs[1]).unwrap();

@@ -243,11 +243,11 @@ fn log_dirs_whose_metadata_lies_elsewhere_are_refused_untouched() {
         entries.map(|entry| entry.unwrap().path()).collect()
     };
     let before = files();
-    assert!(node.refused().contains("holds this node's metadata log"));
+    assert!(node.refused().contains("contains this node's metadata log"));
     assert_eq!(files(), before);
 
     node.log_dirs.pop();
-    assert!(node.refused().contains("no log dir holds the metadata log"));
+    assert!(node.refused().contains("no log dir contains the metadata log"));
     assert!(!node.log_dirs[0].join("milena-metadata").exists());
 }
 
@@ -257,7 +257,7 @@ fn log_dirs_of_a_kafka_with_zookeeper_are_refused_untouched() {
     let old = node.log_dirs[0].join("old-0");
     std::fs::create_dir_all(&old).unwrap();
     std::fs::write(node.log_dirs[0].join("meta.properties"), "version=0\nbroker.id=1\n").unwrap();
-    assert!(node.refused().contains("kept its topics in ZooKeeper"));
+    assert!(node.refused().contains("ZooKeeper-based Kafka cluster"));
     assert!(old.exists() && !node.log_dirs[0].join("milena-metadata").exists());
 }
 
@@ -280,5 +280,5 @@ fn a_lone_node_starts_although_the_controllers_port_is_taken() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listeners = format!("listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{}", taken.local_addr().unwrap());
     let running = Node { overrides: vec![listeners.leak()], ..Node::new(1) }.start();
-    assert!(running.said.contains("WARN The controller's listener stays closed"), "{}", running.said);
+    assert!(running.said.contains("WARN The controller's listener could not be opened"), "{}", running.said);
 }

@@ -50,7 +50,7 @@ fn what_a_kafka_did_to_the_log_dir_is_said_and_can_be_undone() {
 
     let broker = node.start();
     assert!(broker.said.contains("__cluster_metadata-0 was left by an Apache Kafka"), "{}", broker.said);
-    assert!(broker.said.contains("ERROR t-0 stays offline: its log lies in"), "{}", broker.said);
+    assert!(broker.said.contains("ERROR t-0 stays offline: its log is quarantined as"), "{}", broker.said);
     let command = broker.said.lines().find_map(|line| line.split_once("and run: ")).unwrap().1;
     let command = command.rsplit_once(" (").unwrap().0.to_owned();
     let mut client = broker.connect();
@@ -72,7 +72,7 @@ fn the_log_dir_of_a_kafka_is_refused_untouched() {
     std::fs::create_dir_all(dir.join("__cluster_metadata-0")).unwrap();
     std::fs::write(dir.join("meta.properties"), "version=1\ncluster.id=theirs\nnode.id=1\n").unwrap();
     std::fs::write(dir.join(".kafka_cleanshutdown"), "{\"version\":0,\"brokerEpoch\":5}").unwrap();
-    assert!(node.refused().contains("holds the metadata log of an Apache Kafka"));
+    assert!(node.refused().contains("contains an Apache Kafka metadata log"));
     assert_eq!(
         std::fs::read_to_string(dir.join("meta.properties")).unwrap(),
         "version=1\ncluster.id=theirs\nnode.id=1\n"

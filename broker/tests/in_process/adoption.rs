@@ -251,7 +251,10 @@ fn a_node_that_adopts_late_is_checked_against_the_running_cluster() {
     let start = |runtime: &Runtime, config, disk| Ok(runtime.block_on(Broker::start_on(config, disk)));
     let nodes = cluster.on_all(|_| {}, start);
     let refusal = nodes[2].0.as_ref().unwrap_err().to_string();
-    assert!(refusal.contains("in-sync replicas are in no log dir") && refusal.contains("later-"), "{refusal}");
+    assert!(
+        refusal.contains("in-sync replicas are missing from the log dirs") && refusal.contains("later-"),
+        "{refusal}"
+    );
     assert!(is_kafkas(&cluster.disks[2]));
 }
 
@@ -274,7 +277,7 @@ fn nodes_with_partitions_and_without_metadata_never_begin_a_cluster() {
         refusals
     };
     for _ in 0..2 {
-        assert!(refusals().iter().any(|refusal| refusal.contains("the metadata log that says what they are is gone")));
+        assert!(refusals().iter().any(|refusal| refusal.contains("the metadata log that describes them is missing")));
     }
 
     cluster.disks.iter().for_each(|disk| disk.rename(away, log).unwrap());

@@ -318,12 +318,13 @@ fn a_stored_value_that_cannot_be_read_costs_no_other_and_is_named() {
     assert_eq!(
         std::fs::read_to_string(log.path()).unwrap().lines().map(str::trim).collect::<Vec<_>>(),
         [
-            "ERROR the dynamic broker config max.connections.per.ip.overrides is ignored: Invalid value nobody for \
-             configuration max.connections.per.ip.overrides: nobody is not of the form host:limit",
-            "ERROR the dynamic broker config listener.name.plaintext.max.connections is ignored: Invalid value many for \
-             configuration max.connections: Not a number of type INT",
-            "ERROR the dynamic broker config log.retention.ms is ignored: Invalid value a week for configuration \
-             log.retention.ms: Not a number of type LONG",
+            "ERROR The dynamic broker config max.connections.per.ip.overrides is ignored: Invalid value nobody for \
+             configuration max.connections.per.ip.overrides: nobody is not of the form host:limit. Set it again, or \
+             delete it",
+            "ERROR The dynamic broker config listener.name.plaintext.max.connections is ignored: Invalid value many \
+             for configuration max.connections: Not a number of type INT. Set it again, or delete it",
+            "ERROR The dynamic broker config log.retention.ms is ignored: Invalid value a week for configuration \
+             log.retention.ms: Not a number of type LONG. Set it again, or delete it",
         ]
     );
 }

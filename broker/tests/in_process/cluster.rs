@@ -160,6 +160,6 @@ async fn a_restarted_node_without_a_majority_names_the_controllers_that_it_waits
         broker.shutdown().await;
     }
     nodes.launch(1);
-    let said = nodes.until_printed(1, "not reached: ");
+    let said = nodes.until_printed(1, "unreachable: ");
     assert!(nodes.voters().split(',').skip(1).all(|voter| said.contains(voter)), "{said}");
 }

@@ -279,7 +279,7 @@ async fn a_failed_refresh_names_no_group_that_the_client_may_not_describe() {
         let (admin, operator) = (new.try_to_ask(ADMIN, &request), new.try_to_ask("operator", &request));
         let ((_, shown), (_, hidden)) = tokio::join!(admin, operator);
         assert!(!hidden.contains("billing"), "{hidden}");
-        shown.contains("billing") && hidden.contains("you lack Describe")
+        shown.contains("billing") && hidden.contains("you are not authorized to describe")
     })
     .await;
     tokio::join!(old.stop(), new.stop());
@@ -339,7 +339,7 @@ async fn a_forced_cut_over_needs_no_secret() {
     let altered = new.broker.node().submit(ChangeMirror { mirror: "old".into(), change: lost }, Duration::from_mins(1));
     assert_eq!(Box::pin(altered).await.unwrap().error, None);
     let (_, message) = new.try_to_ask(ADMIN, &refresh()).await;
-    assert!(message.contains("broker 1 cannot use the mirror's keys"), "{message}");
+    assert!(message.contains("broker 1 cannot use the mirror's configuration"), "{message}");
 
     new.ask(ADMIN, &change(Change::Force)).await;
     until_true("the topic is stopped", async || new.describe(ADMIN).await.topics[0].state == State::Stopped).await;

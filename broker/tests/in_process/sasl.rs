@@ -139,7 +139,7 @@ async fn a_stored_mechanism_that_cannot_be_served_stops_the_start_until_the_copy
     let copy = dir.path().join("data/milena-metadata/security.properties");
     std::fs::write(&copy, "sasl.enabled.mechanisms=GSSAPI\n").unwrap();
     let refusal = Broker::start(configure(dir.path(), PLAIN)).await.map(drop).unwrap_err().to_string();
-    assert!(refusal.contains("security.properties") && refusal.contains("remove this copy"), "{refusal}");
+    assert!(refusal.contains("security.properties") && refusal.contains("remove this file"), "{refusal}");
 
     std::fs::remove_file(copy).unwrap();
     let broker = Broker::start(configure(dir.path(), PLAIN)).await.unwrap();

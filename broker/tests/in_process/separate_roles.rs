@@ -178,7 +178,7 @@ async fn a_second_broker_with_the_same_id_ends_and_says_why() {
     cluster.set(5, "node.id=4");
     let second = support::start(&cluster, 5).await.map(drop);
     let reason = second.expect_err("4 is running").to_string();
-    assert!(reason.contains("another process runs as broker 4 at"), "{reason}");
+    assert!(reason.contains("another process is running as broker 4 at"), "{reason}");
     create_topic(&broker, "still-there");
 }
 

@@ -90,7 +90,7 @@ fn a_flood_of_connections_leaves_descriptors_to_the_logs() {
     after.greet();
     after.is_greeted();
     let said = broker.end();
-    assert!(said.contains("the process may open no more files"), "{said}");
+    assert!(said.contains("the process has reached its limit of open files"), "{said}");
     assert!(said.lines().filter(|line| line.contains("Acceptor")).count() < 30, "{said}");
     assert!(!said.contains("ERROR"), "{said}");
 }

@@ -150,7 +150,7 @@ fn a_replica_keeps_its_whole_log_if_its_leader_has_copied_a_compacted_epoch() {
     cluster.start(2);
     cluster.until_in_sync(&[2, 3]);
     let log = cluster.log(2);
-    assert!(!log.contains("truncating t-0") && !log.contains("has rebuilt"), "{log}");
+    assert!(!log.contains("Truncating t-0") && !log.contains("has rebuilt"), "{log}");
 }
 
 /// Only the first start knew that the log was an older copy. After a second one, the replica continued it across the gap.

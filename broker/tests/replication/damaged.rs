@@ -125,15 +125,15 @@ fn the_last_replica_in_sync_is_repaired_and_the_others_follow_it() {
         cluster.until_in_sync(&[1]);
     });
     let (succeeded, said) = cluster.repair(1, &["--yes"]);
-    assert!(!succeeded && said.contains("stop it first"), "{said}");
+    assert!(!succeeded && said.contains("stop the broker first"), "{said}");
     cluster.launch(2);
     cluster.stop(1);
 
     for options in [&[][..], &["--yes"]] {
         let (succeeded, said) = cluster.repair(1, options);
-        assert!(succeeded && said.contains("are damaged; offset 1 is lost."), "{said}");
+        assert!(succeeded && said.contains("are corrupt; offset 1 is lost."), "{said}");
     }
-    assert_eq!(cluster.repair(1, &[]), (true, "t-0 has no damaged batch.\n".to_owned()));
+    assert_eq!(cluster.repair(1, &[]), (true, "t-0 has no corrupt batches.\n".to_owned()));
     cluster.launch(1);
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("fourth");

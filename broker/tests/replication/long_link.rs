@@ -134,7 +134,7 @@ fn a_follower_whose_disk_fills_in_a_stream_goes_on_where_its_log_ends() {
     write_backlog(&cluster, 300);
     cluster.limit_files(3, Some(200 * VALUE_BYTES as u64));
     cluster.reassign(&[1, 3]);
-    cluster.until_printed(3, "cannot take over what broker 1 has");
+    cluster.until_printed(3, "Cannot apply the fetch response from broker 1");
 
     cluster.limit_files(3, None);
     cluster.until_in_sync(&[1, 3]);

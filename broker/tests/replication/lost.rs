@@ -34,7 +34,7 @@ fn lead_without_head(cluster: &mut Cluster) {
     cluster.stop(1);
     cluster.lose_first_batch(1);
     cluster.start(1);
-    cluster.until_printed(1, "may have its oldest records");
+    cluster.until_printed(1, "may have the missing oldest records");
 }
 
 /// Only the leader's memory knew that it had given records up. After an election or a restart, the old replica took them for
@@ -69,7 +69,7 @@ fn an_assigned_replica_quarantines_the_records_that_the_operator_has_given_up() 
     cluster.stop(FOURTH);
     lead_without_head(&mut cluster);
     let (_, said) = cluster.verify("--partition 0 --prefer 1");
-    assert!(said.contains("has given up the offsets 0"), "{said}");
+    assert!(said.contains("declared the offsets 0"), "{said}");
     cluster.restart(1);
 
     cluster.start(FOURTH);
@@ -270,7 +270,7 @@ fn preferring_a_replica_without_its_oldest_segment_deletes_no_records_of_a_sound
     until("the sound replica leads", || cluster.partition().filter(|it| it.leader_id == 2));
 
     let (code, said) = cluster.verify("--partition 0 --prefer 1");
-    assert!(code == 1 && !said.contains("has given up"), "{said}");
+    assert!(code == 1 && !said.contains("declared the offsets") && !said.contains("declared its offsets"), "{said}");
     assert_eq!(cluster.produce("fourth"), 3);
     assert_eq!(cluster.served(2, TOPIC).unwrap().unwrap().len(), 4);
 

@@ -16,7 +16,7 @@ fn a_follower_finds_its_leader_once_the_address_is_right_again() {
     cluster.set(1, &format!("advertised.listeners=PLAINTEXT://127.0.0.1:{}", forward(Arc::clone(&target))));
     cluster.start_all();
     cluster.create_topic(&[1, 2]);
-    cluster.until_printed(2, "another broker answers at its address");
+    cluster.until_printed(2, "a different broker responds at its address");
 
     target.store(cluster.port(1), Ordering::Relaxed);
     cluster.produce("replicated");

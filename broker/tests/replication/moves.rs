@@ -104,6 +104,6 @@ fn a_broker_logs_that_it_begins_or_ceases_to_lead() {
     cluster.create_topic(&[1, 2]);
     cluster.until_in_sync(&[1, 2]);
     cluster.reassign(&[2, 3]);
-    cluster.until_printed(1, "Broker 1 ceases to lead t-0");
-    cluster.until_printed(2, "Broker 2 begins to lead t-0");
+    cluster.until_printed(1, "Broker 1 is no longer the leader of t-0");
+    cluster.until_printed(2, "Broker 2 is now the leader of t-0");
 }

@@ -58,7 +58,7 @@ fn an_unverified_old_log_waits_and_the_doctor_shows_it() {
     cluster.stop(1);
 
     cluster.signal(FOURTH, "CONT");
-    cluster.doctor_says(&["old-log-unverified", "on broker 4", "-delete holds "]);
+    cluster.doctor_says(&["old-log-unverified", "on broker 4", "-delete uses "]);
     cluster.restart(FOURTH);
     cluster.doctor_says(&["old-log-unverified", "on broker 4"]);
     assert_eq!(cluster.lying_in(FOURTH, "-delete").len(), 1);

@@ -76,7 +76,7 @@ impl Table {
         self.write(&[1, 2], waiting);
         for topic in waiting {
             // It comes after two sessions, so the election has had its chance.
-            let warning = self.cluster.until_printed(1, "Partitions wait for a leader");
+            let warning = self.cluster.until_printed(1, "are waiting for a leader");
             assert!(warning.contains("on brokers {3}") && warning.contains("--election-type unclean"), "{warning}");
             assert_eq!(self.partition(1, topic).unwrap().leader_id, -1);
         }
@@ -170,7 +170,7 @@ fn a_replica_that_missed_an_election_quarantines_what_two_power_cuts_have_taken(
     table.return_all();
     let aside = milena_storage::aside::list(&milena_storage::disk::OsDisk, &table.cluster.log_dir(3)).unwrap();
     assert!(!aside.is_empty(), "nothing lies aside");
-    table.cluster.until_printed(3, "The leader of two-leads-0 lacks the offsets 0 to");
+    table.cluster.until_printed(3, "The leader of two-leads-0 does not have the offsets 0 to");
 }
 
 /// Recovery cut the logs and left their marks, so one of them led without acknowledged records.

@@ -131,7 +131,7 @@ fn a_broker_with_a_separate_metadata_disk_takes_the_place_of_the_active_controll
         &format!("{keys}\ncontroller.quorum.voters=\ncontroller.quorum.bootstrap.servers={}", voters.join(",")),
     );
     cluster.start(id);
-    assert!(!cluster.log(id).contains("votes from now on"));
+    assert!(!cluster.log(id).contains("can now vote"));
 
     let listeners =
         format!("PLAINTEXT://{},CONTROLLER://127.0.0.1:{}", cluster.address(id), milena_test_nodes::free_port());

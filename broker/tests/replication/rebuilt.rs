@@ -112,7 +112,7 @@ fn a_log_with_two_corrupt_blocks_is_rebuilt() {
         let answer: FetchResponse = cluster.ask(1, ApiKey::Fetch, 11, &fetch_request(offsets[2], "", 0))?;
         (answer.responses[0].partitions[0].error_code == ResponseError::KafkaStorageError.code()).then_some(())
     });
-    cluster.until_printed(1, "t-0 is healed, and online again");
+    cluster.until_printed(1, "t-0 is repaired and online again");
     cluster.put("next", Some("next"));
     for value in ["earlier", "between", "later", "last", "next"] {
         until_serves(&cluster, 1, value, value);
@@ -314,7 +314,7 @@ fn a_replica_that_was_passed_over_repairs_its_incomplete_leader() {
 #[test]
 fn the_operator_chooses_between_an_incomplete_leader_and_a_diverged_replica() {
     let mut cluster = with_incomplete_leader(&["later"]);
-    cluster.doctor_says(&["partition-damaged", "To keep this log, stop broker 1"]);
+    cluster.doctor_says(&["partition-damaged", "To keep this replica's log, stop broker 1"]);
     cluster.stop(1);
     elect_uncleanly(&cluster, 2);
     cluster.start(1);
@@ -334,7 +334,7 @@ fn check_operator_restores_service(find: impl FnOnce(&mut Cluster)) {
     cluster.doctor_says(&["partition-damaged", "--prefer"]);
 
     let (_, said) = cluster.verify("--partition 0 --prefer 1");
-    assert!(said.contains("Broker 1 has given up the offsets 0"), "{said}");
+    assert!(said.contains("Broker 1 declared the offsets 0"), "{said}");
     cluster.until_printed(2, "has rebuilt t-0 from the log of broker 1");
     cluster.until_in_sync(&[1, 2]);
     assert_eq!(cluster.put("d", Some("new")), 3);
@@ -510,7 +510,7 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
         (answer.responses[0].partitions[0].last_stable_offset == end).then_some(())
     });
     let log = cluster.log(2);
-    assert!(!log.contains("truncating t-0") && !log.contains("has rebuilt"), "{log}");
+    assert!(!log.contains("Truncating t-0") && !log.contains("has rebuilt"), "{log}");
 }
 
 fn copy_dir(from: &Path, to: &Path) {

@@ -91,7 +91,10 @@ fn a_metadata_disk_whose_place_another_has_taken_names_its_cure() {
     cluster.launch(3);
     assert_eq!(cluster.until_ended(3), Some(1));
     let log = cluster.log(3);
-    assert!(log.contains("Another disk has taken") && log.lines().last().unwrap().contains("recover --join"), "{log}");
+    assert!(
+        log.contains("Another disk has replaced") && log.lines().last().unwrap().contains("recover --join"),
+        "{log}"
+    );
 
     let mut recover = support::milena();
     recover.args(["storage", "recover", "--join", "--yes", "--config"]).arg(cluster.properties_file(3));
@@ -154,7 +157,7 @@ fn the_last_copies_on_a_disk_that_returns_lie_aside() {
     cluster.start(1);
     cluster.until_in_sync(&[1, 3]);
     assert!(aside(&disk).contains("the last copy"));
-    cluster.until_printed(1, "lacks the offsets 1 to 1");
+    cluster.until_printed(1, "does not have the offsets 1 to 1");
 }
 
 /// Broker 3 led, although unclean elections were off and it lacked acknowledged records.
@@ -175,13 +178,13 @@ fn a_partition_waits_for_the_disks_of_its_last_in_sync_replicas() {
             swap(disk);
         }
         cluster.start_all();
-        let warning = cluster.until_printed(1, "were in a log dir that this broker does not find");
+        let warning = cluster.until_printed(1, "were stored in a log dir that this broker cannot find");
         assert!(warning.contains("t-0") && warning.contains("--election-type unclean"), "{warning}");
         assert_eq!(cluster.partition().unwrap().leader_id, -1);
 
         // After the kills, the broker that registers first may still see a leader and begin an empty log. Its old disk is then
         // doubted, and does not end the wait alone.
-        let id = (1..=2).find(|id| cluster.log(*id).contains("t-0 has no log here")).unwrap();
+        let id = (1..=2).find(|id| cluster.log(*id).contains("t-0 has no log on this broker")).unwrap();
         cluster.stop(id);
         swap(&disks[id as usize - 1]);
         cluster.start(id);
@@ -202,5 +205,5 @@ fn an_unreadable_file_costs_only_its_log_dir() {
     fs::remove_file(&file).unwrap();
     std::os::unix::fs::symlink(&file, &file).unwrap();
     cluster.start(1);
-    cluster.until_printed(1, "it is offline until the next start");
+    cluster.until_printed(1, "it is offline until the next restart");
 }

@@ -129,7 +129,7 @@ fn verify_heals_a_leader_and_a_follower_while_both_serve() {
     let mut print = support::milena();
     print.args(["storage", "aside", "--config"]).arg(cluster.properties_file(1)).arg("--print");
     let printed = print.arg(cluster.log_dir(1).join(&cluster.lying_in(1, ".damaged")[0])).output().unwrap();
-    assert!(!printed.status.success() && printed.stderr.ends_with(b"has no records that can be read\n"), "{printed:?}");
+    assert!(!printed.status.success() && printed.stderr.ends_with(b"has no readable records\n"), "{printed:?}");
     assert!([1, 2].iter().all(|id| !cluster.log(*id).contains("Shrinking ISR")));
     cluster.has_all_values();
     assert_eq!(cluster.produce("fourth"), 3);
@@ -140,7 +140,7 @@ fn the_scrubber_heals_by_itself_and_remembers_that_after_a_restart() {
     let mut cluster = Cluster::start_with("log.scrub.interval.ms=500").with_records(&[1, 2, 3]);
     let sound = cluster.first_bytes(1);
     cluster.damage(3, "third");
-    cluster.until_printed(3, "has mended the offsets 0 to 2 of t-0");
+    cluster.until_printed(3, "repaired the offsets 0 to 2 of t-0");
     assert!(cluster.first_bytes(3) == sound);
 
     fs::remove_file(cluster.first_segment(3)).unwrap();
@@ -158,7 +158,7 @@ fn a_replica_that_a_read_takes_offline_heals_and_returns() {
     cluster.until_in_sync(&[1, 2]);
 
     assert_eq!(cluster.error_of_first_fetch(1), ResponseError::KafkaStorageError.code());
-    cluster.until_printed(1, "t-0 is healed, and online again");
+    cluster.until_printed(1, "t-0 is repaired and online again");
 
     cluster.until_in_sync(&[1, 2]);
     cluster.stop(2);
@@ -207,7 +207,7 @@ fn a_gap_is_filled_and_a_missing_replica_is_not_seen() {
     cluster.launch(3);
     cluster.until_in_sync(&[1, 2, 3]);
     let (code, said) = cluster.verify("");
-    assert!(code == 0 && said.contains("it had a gap"), "{said}");
+    assert!(code == 0 && said.contains("the log had a gap"), "{said}");
     assert!(cluster.first_bytes(3) == cluster.first_bytes(1));
 }
 
@@ -246,13 +246,13 @@ fn a_difference_changes_nothing_until_the_operator_chooses() {
     let leader = cluster.until_in_sync(&[1, 2, 3]).leader_id.0;
 
     let (code, said) = cluster.verify("");
-    assert!(code == 1 && said.contains("have other batches at the offsets 1\n"), "{said}");
+    assert!(code == 1 && said.contains("have different batches at the offsets 1\n"), "{said}");
     cluster.until_printed(leader, "The replicas of t-0 differ, and nothing was changed");
     cluster.doctor_says(&["replicas-differ", "--prefer BROKER"]);
     assert!(cluster.first_bytes(1) == other);
 
     let (code, said) = cluster.verify("--partition 0 --prefer 3");
-    assert!(code == 0 && said.contains("the operator has preferred broker 3"), "{said}");
+    assert!(code == 0 && said.contains("the operator chose broker 3"), "{said}");
     assert!(cluster.first_bytes(1) == cluster.first_bytes(3));
     assert!(fs::read(cluster.log_dir(1).join(&cluster.lying_in(1, ".aside.log")[0])).unwrap() == other);
 }
@@ -315,11 +315,11 @@ fn an_old_replica_is_kept_if_the_new_one_has_a_hole() {
 
     cluster.reassign(&[1, 3]);
     cluster.until_in_sync(&[1, 3]);
-    cluster.until_printed(2, "has other records at the offsets 1");
+    cluster.until_printed(2, "has different records at the offsets 1");
     let stray = cluster.log_dir(2).join(&cluster.lying_in(2, "-stray")[0]);
     assert!(fs::read(stray.join("00000000000000000000.log")).unwrap() == whole);
     cluster.restart(2);
-    cluster.doctor_says(&["old-log-kept", "has other records"]);
+    cluster.doctor_says(&["old-log-kept", "has different records"]);
 }
 
 #[test]
@@ -329,7 +329,7 @@ fn the_check_of_an_old_log_goes_on_after_a_restart() {
     cluster.damage(1, "second");
     cluster.reassign(&[1]);
     until("the old log waits", || cluster.lying_in(2, "-delete").pop());
-    cluster.until_printed(1, "A scrub has found damage in t-0");
+    cluster.until_printed(1, "A scrub (check of the stored data) found corruption in t-0");
     cluster.stop(2);
     assert_eq!(cluster.lying_in(2, "-delete").len(), 1);
 
@@ -349,7 +349,7 @@ fn a_follower_that_has_lost_its_oldest_records_without_a_trace_is_not_equal() {
     cluster.until_in_sync(&[1, 2]);
 
     let (code, said) = cluster.verify("");
-    assert!(code == 1 && said.contains("Broker 2 lacks the offsets 0, which have not expired"), "{said}");
+    assert!(code == 1 && said.contains("Broker 2 is missing the offsets 0, which have not expired"), "{said}");
 }
 
 /// A leader had lost its oldest segments. Its followers mistook that for retention, and deleted the last copies.
@@ -365,7 +365,7 @@ fn a_leader_that_has_lost_its_oldest_segment_gets_it_back() {
     // The evidence outlasts a restart.
     cluster.restart(1);
     cluster.launch(2);
-    cluster.until_printed(1, "Before the repair: its oldest segments were missing");
+    cluster.until_printed(1, "Reason for the repair: its oldest segments were missing");
     cluster.until_in_sync(&[1, 2]);
     assert_eq!(cluster.values()[0], "0 first");
     assert!(cluster.has(2, "first"));
@@ -382,7 +382,7 @@ impl Cluster {
         self.stop(1);
         self.lose_first_batch(1);
         self.launch(1);
-        self.until_printed(1, "may have its oldest records");
+        self.until_printed(1, "may have the missing oldest records");
     }
 }
 
@@ -419,7 +419,7 @@ fn an_old_replica_is_kept_if_the_leader_has_given_up_its_oldest_segment() {
     cluster.until_in_sync(&[1, 3]);
 
     cluster.signal_all("CONT", &[2]);
-    cluster.until_printed(2, "after its reassignment: the partition has lost the offsets 0");
+    cluster.until_printed(2, "after the reassignment: the partition has lost the offsets 0");
     assert_eq!(cluster.lying_in(2, "-stray").len(), 1);
 }
 

@@ -34,7 +34,7 @@ fn check_names_a_certificate_that_other_nodes_refuse() {
         ("advertised.listeners=BROKER://elsewhere:9092", "BROKER"),
     ] {
         let printed = node.check(&[MUTUAL, setting]).unwrap();
-        let warning = format!("warning: Other nodes will refuse the certificate of the listener {listener}");
+        let warning = format!("warning: Other nodes will reject the certificate of the listener {listener}");
         assert!(printed.contains(&warning), "{printed}");
     }
 }

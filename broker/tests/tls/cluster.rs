@@ -105,7 +105,7 @@ fn nodes_and_tools_get_their_tokens_from_an_identity_provider() {
     let nodes = outlives_its_leader(&node, &client);
     fails(
         nodes[0].tool(&client.replace(":secret", ":guess"), "topics --list"),
-        "gives no token: HTTP status 401: wrong secret",
+        "cannot get a token from sasl.oauthbearer.token.endpoint.url: HTTP status 401: wrong secret",
     );
 }
 
@@ -137,7 +137,7 @@ fn cve_2018_1288_a_node_needs_a_trusted_certificate_and_cluster_action() {
     for (name, reason) in [("foreign", "SSL handshake failed"), ("expired", "SSL handshake failed")] {
         broker.refuses(&[MUTUAL, &joining, &showing(name), "initial.broker.registration.timeout.ms=300"], reason);
     }
-    broker.start(&[MUTUAL, &joining, &showing("alice")]).logs("User:alice lacks CLUSTER_ACTION");
+    broker.start(&[MUTUAL, &joining, &showing("alice")]).logs("User:alice does not have the CLUSTER_ACTION permission");
     controller.tool(ADMIN, "acls --add --cluster --operation ClusterAction --allow-principal User:alice").unwrap();
     broker.serves();
     broker.refuses(
@@ -161,7 +161,7 @@ fn only_super_users_count_before_there_is_metadata() {
     let [mut first, mut second] = nodes();
     let settings = [MUTUAL, AUTHORIZER, "super.users=User:nobody | allow.everyone.if.no.acl.found=true"];
     second.start(&settings);
-    first.start(&settings).logs("User:broker must wait until the controller knows the ACLs");
+    first.start(&settings).logs("User:broker must wait until the controller has loaded the ACLs");
 }
 
 /// An address that leads to `target`, where each connection stands still at first.

@@ -78,7 +78,7 @@ fn the_certificate_of_a_provider_is_judged_like_any_other() {
     let of = |shown, trusted| fetch(provider(&store("keystore", shown), OK), &store("truststore", trusted));
     of("v1.pem", "ca.pem").unwrap();
     of("self-signed.p12", "self-signed.p12").unwrap();
-    fails(of("foreign.pem", "ca.pem"), "CN=broker,O=shop is refused: no authority in the truststore has signed it");
+    fails(of("foreign.pem", "ca.pem"), "CN=broker,O=shop is rejected: no authority in the truststore has signed it");
     fails(of("constrained-v1.pem", "ca.pem"), "nameConstraints");
 }
 

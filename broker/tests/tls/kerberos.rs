@@ -266,7 +266,7 @@ fn a_missing_keytab_or_library_stops_only_a_node_with_gssapi() {
     let [mut node] = nodes();
     node.variables = kdc.variables();
     for keytab in ["absent", "Ann"] {
-        let reason = format!("no key of kafka/127.0.0.1@SHOP from the keytab FILE:{}", kdc.path(keytab));
+        let reason = format!("cannot load the key of kafka/127.0.0.1@SHOP from the keytab FILE:{}", kdc.path(keytab));
         node.refuses(&[&settings(&kdc, keytab)], &reason);
     }
 

@@ -146,10 +146,10 @@ fn a_secret_that_cannot_be_read_is_refused_with_the_cause() {
     let kubernetes = Kubernetes::start("broker.pem", answers);
     for (place, cause) in [
         ("a:tan", "cannot replace ${secrets:a:tan} in ssl.key.password: the Secret has no key tan"),
-        ("absent:pin", "answers 404: Not Found"),
-        ("closed:pin", "answers 403: the account cannot get secrets"),
-        ("moved:pin", "answers 302"),
-        ("text:pin", "it is not JSON"),
+        ("absent:pin", "returned 404: Not Found"),
+        ("closed:pin", "returned 403: the account cannot get secrets"),
+        ("moved:pin", "returned 302"),
+        ("text:pin", "the response is not JSON"),
         ("large:pin", "larger than"),
         ("../a:pin", "write NAMESPACE/NAME:KEY"),
     ] {

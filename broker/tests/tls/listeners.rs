@@ -53,7 +53,7 @@ fn a_replaced_file_counts_for_the_next_connection() {
     node.tool(ADMIN, LIST).unwrap();
     install("make.sh");
     node.tool(ADMIN, LIST).unwrap();
-    node.logs("The earlier keystore stays in use");
+    node.logs("the previous keystore stays in use");
 }
 
 /// A path in a config shows nothing of its file, and passwords show nowhere.

@@ -21,7 +21,7 @@ fn nodes_and_tools_trust_the_truststore_of_the_jvm() {
     let revocation = format!("{trust} -Dcom.sun.net.ssl.checkRevocation=true");
     let [mut node] = nodes();
     node.settings = node.settings.replace("ssl.truststore.location=ca.jks | ", "");
-    node.start(&[MUTUAL]).logs("accepts client certificates of all public authorities");
+    node.start(&[MUTUAL]).logs("accepts client certificates from all public certificate authorities");
 
     node.variables = vec![("KAFKA_JMX_OPTS", trust.to_owned())];
     node.start(&[MUTUAL]).serves();
@@ -29,7 +29,7 @@ fn nodes_and_tools_trust_the_truststore_of_the_jvm() {
     fails(list(&node, "foreign.pem", trust), "SSL handshake failed");
     fails(list(&node, "alice.pem", ""), "SSL handshake failed");
     fails(list(&node, "alice.pem", &revocation), "checkRevocation is not supported");
-    assert!(!node.log().contains("public authorities") && !node.log().contains("store-secret"));
+    assert!(!node.log().contains("public certificate authorities") && !node.log().contains("store-secret"));
 
     node.variables = vec![("KAFKA_OPTS", revocation)];
     node.refuses(&[MUTUAL], "checkRevocation is not supported");

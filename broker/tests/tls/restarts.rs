@@ -43,7 +43,9 @@ fn a_node_starts_with_its_file_if_a_dynamic_keystore_is_gone() {
     let key = format!("listener.name.broker.ssl.keystore.location={}", second.path().display());
     node.tool(ADMIN, &format!("configs --broker 0 --alter --add-config {key}")).unwrap();
     drop(second);
-    until("the change is kept", || node.check(&[MUTUAL]).unwrap().contains("begins with the keystore of the file"));
+    until("the change is kept", || {
+        node.check(&[MUTUAL]).unwrap().contains("starts with the keystore from the configuration file")
+    });
     node.start(&[MUTUAL]).serves();
     node.tool(ADMIN, "topics --list").unwrap();
 }
@@ -118,7 +120,7 @@ fn a_dynamic_password_may_refer_to_a_provider_of_the_file() {
         secrets.path().display()
     );
     node.start(&[MUTUAL]).serves();
-    fails(node.tool(ADMIN, &alter), "config.providers in the file does not list file");
+    fails(node.tool(ADMIN, &alter), "config.providers in the configuration file does not list file");
     node.start(&[MUTUAL, providers]).serves();
     node.tool(ADMIN, &alter).unwrap();
     node.start(&[MUTUAL, providers]).serves();
@@ -138,7 +140,7 @@ fn dynamic_sasl_configs_are_stored_and_the_mechanisms_change_at_the_next_start()
     alter("listener.name.broker.plain.sasl.jaas.config=unused").unwrap();
     node.logs("listener.name.broker.plain.sasl.jaas.config has no effect");
     alter("sasl.enabled.mechanisms=SCRAM-SHA-256,sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256").unwrap();
-    node.logs("takes effect at the next start");
+    node.logs("takes effect after the next restart");
     node.tool(&login("right"), "topics --list").unwrap();
 
     node.start(&[SASL, scram]).serves();

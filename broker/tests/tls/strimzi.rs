@@ -80,7 +80,7 @@ fn a_pod_starts_passes_its_probes_and_keeps_its_data() {
     let pod = Pod::new();
     // A node that is still starting is alive.
     printed(&mut pod.script("liveness")).unwrap();
-    fails(printed(&mut pod.script("readiness")), "no started node");
+    fails(printed(&mut pod.script("readiness")), "no running node");
     let mut node = pod.start();
     printed(&mut pod.script("liveness")).unwrap();
 

@@ -25,7 +25,7 @@ async fn a_copy_of_a_brokers_disk_is_refused_while_the_broker_runs() {
     let copy = disk.fork();
     let second = start_broker_of(&nodes, &copy, 5).await;
     let reason = timeout(ENOUGH, second.refused()).await.expect("it is refused");
-    assert!(reason.contains("another process runs as broker 4"), "{reason}");
+    assert!(reason.contains("another process is running as broker 4"), "{reason}");
     second.shutdown().await;
     create_topic(&running, "still-there").await;
     assert!(controller.image().brokers.is_unfenced(4));
@@ -70,7 +70,10 @@ async fn an_old_node_does_not_start_beside_a_cluster_that_was_formed_without_it(
     let mut config = nodes.config(1);
     config.cluster_id = Some(cluster_id);
     let refused = try_to_start_on(&nodes.disks[0], 1, config).await.map(drop).expect_err("there is another cluster");
-    assert!(refused.to_string().contains("start it first and the others with new log dirs"), "{refused}");
+    assert!(
+        refused.to_string().contains("start it first, and then start the other nodes with new log dirs"),
+        "{refused}"
+    );
 }
 
 /// Nobody ended the session of the broker in the leader's own process, also when that had none any more.

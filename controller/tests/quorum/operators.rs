@@ -140,7 +140,7 @@ async fn a_node_whose_log_was_set_aside_founds_no_cluster() {
     end(nodes.start(1).await).await;
     set_metadata_aside(&nodes.disks[0], Path::new("/data")).unwrap();
     let refused = try_to_start_on(&nodes.disks[0], 1, nodes.config(1)).await.map(drop);
-    assert!(refused.unwrap_err().to_string().contains("was set aside"));
+    assert!(refused.unwrap_err().to_string().contains("was quarantined"));
 }
 
 /// A proxy that restarted counted as a death.

@@ -100,7 +100,7 @@ async fn unknown_records_and_messages_are_refused_and_the_node_goes_on() {
     let controller = nodes.start(1).await;
     broker(&controller, ELSEWHERE).await;
     let mut socket = greet(nodes.voters[0].port, 4, Some(7)).unwrap();
-    assert!(refusal(&exchange(&mut socket, &[99])).unwrap().contains("does not know this message"));
+    assert!(refusal(&exchange(&mut socket, &[99])).unwrap().contains("does not support this request"));
 
     let (term, index) = (9_u64.to_be_bytes(), 0_u64.to_be_bytes());
     let vote = [&term[..], &4_i32.to_be_bytes(), &[0; 16], &[1]].concat();

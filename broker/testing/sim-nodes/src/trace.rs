@@ -24,12 +24,12 @@ static REBUILDS: Mutex<BTreeSet<(i32, String)>> = Mutex::new(BTreeSet::new());
 /// The lines in which a scrub, a repair or the check of an old log has found something wrong.
 static RAISED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 const ALARMS: [&str; 6] = [
-    "A scrub has found damage",
+    "A scrub (check of the stored data) found corruption",
     "differ, and nothing was changed",
-    "has damage that cannot be repaired",
+    "has corrupt or missing data that cannot be repaired",
     "has rebuilt",
-    "has mended the offsets",
-    "has other records at the offsets",
+    "repaired the offsets",
+    "has different records at the offsets",
 ];
 
 pub(crate) fn take_alarms() -> Vec<String> {
@@ -81,9 +81,9 @@ impl Write for Trace {
             DAMAGED.lock().insert(host::current());
         }
         let strays = word_after("Partitions in ").filter(|_| line.contains("were renamed to -stray"));
-        RENAMED
-            .lock()
-            .extend(strays.or(word_after("What it held before is in ")).map(|it| (host::current(), it.into())));
+        RENAMED.lock().extend(
+            strays.or(word_after("The records from before the move are in ")).map(|it| (host::current(), it.into())),
+        );
         REBUILDS.lock().extend(word_after("Rebuilding ").map(|it| (host::current(), it.to_owned())));
         if ALARMS.iter().any(|words| line.contains(words)) {
             RAISED.lock().push(line.to_owned());

@@ -27,7 +27,7 @@ fn a_topic_that_has_lost_its_start_gives_no_new_id_until_the_lost_ones_are_skipp
     assert_eq!(http.status("GET /schemas/ids/9"), 200);
     nodes.run("configs --alter --topic _schemas --add-config retention.ms=1");
     until_the_doctor_finds(&nodes, "registry-lost-ids");
-    assert!(nodes.log(1).contains("gives out no new ids"));
+    assert!(nodes.log(1).contains("cannot assign new schema ids"));
 
     // The steps of the manual.
     copy(&http, &spare);

@@ -52,7 +52,10 @@ fn the_registry_serves_the_same_schemas_under_the_same_ids_and_guids() {
         "{\"cents\":7}\n"
     );
     until_the_doctor_finds(&nodes, "version 1 of orders-value with the id 4: it defines the type Country again");
-    until_the_doctor_finds(&nodes, "names version 1 of :.dev:order with the id 2, and version 1 of :.prod:order");
+    until_the_doctor_finds(
+        &nodes,
+        "is the GUID of both version 1 of :.dev:order with the id 2 and version 1 of :.prod:order",
+    );
 }
 
 #[test]

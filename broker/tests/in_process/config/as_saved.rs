@@ -16,8 +16,8 @@ fn understood(bytes: impl AsRef<[u8]>, warnings: &[&str]) -> ServerConfig {
 
 #[test]
 fn a_byte_order_mark_does_not_cost_the_first_key() {
-    let warning = "FILE begins with a byte-order mark, which makes Kafka lose the key in line 1; save it as UTF-8 \
-                   without one";
+    let warning = "FILE begins with a byte-order mark, which makes Kafka ignore the key in line 1; save it as UTF-8 \
+        without one";
     assert_eq!(understood(format!("\u{feff}{COMPLETE}"), &[warning]).node_id, 7);
     let joined = format!("{COMPLETE}\u{feff}num.partitions=3\n");
     let loaded = with_file(joined, "").unwrap();
@@ -39,21 +39,21 @@ fn utf_16_with_a_mark_is_read_and_without_one_refused() {
         assert_eq!((config.node_id, config.rack.as_deref()), (7, Some("\u{6771}")));
         assert_eq!(config.log_dirs, [PathBuf::from("/data/a")]);
         let refused = with_file(encode("", unit), "").unwrap_err();
-        assert!(refused.starts_with("FILE holds no configuration of a broker (line "), "{refused}");
+        assert!(refused.starts_with("FILE contains no broker configuration (line "), "{refused}");
         assert!(refused.ends_with("it looks like UTF-16 without a byte-order mark; save it as UTF-8"), "{refused}");
     }
 }
 
 #[test]
 fn a_blank_after_a_continuation_backslash_does_not_cost_a_disk() {
-    let warning = "line 7 of FILE ends in a backslash and a blank: line 8 is taken as its continuation, but Kafka takes \
-                   it as a key of its own; remove the blank";
+    let warning = "line 7 of FILE ends in a backslash and a space: line 8 is treated as its continuation, but Kafka \
+        treats it as a separate key; remove the space";
     let config = understood(
         format!("{COMPLETE}log.dirs=/data/a,\\ \n    /data/b\n"),
         &[
             warning,
-            "log.dirs is set in line 6 and again in line 7 of FILE, and only the last one counts, as in Kafka; write one \
-         line, with commas between the values",
+            "log.dirs is set in line 6 and again in line 7 of FILE, and only the last value is used, as in Kafka; \
+             write one line, with commas between the values",
         ],
     );
     assert_eq!(config.log_dirs, [PathBuf::from("/data/a"), PathBuf::from("/data/b")]);
@@ -63,8 +63,8 @@ fn a_blank_after_a_continuation_backslash_does_not_cost_a_disk() {
     assert_eq!((config.rack.as_deref(), &*config.static_config["num.partitions"]), (Some("a"), "3"));
     assert_eq!(
         with_file(format!("{COMPLETE}broker.rack=a\\ \nmy.own=3\n"), "").unwrap_err(),
-        "line 7 of FILE is not clear: it ends in a backslash and a blank, and the next line may continue it or be a key \
-         of its own; remove the blank to continue the line, or the backslash to end it"
+        "line 7 of FILE is ambiguous: it ends in a backslash and a space, so the next line could be its continuation \
+         or a separate key; remove the space to continue the line, or the backslash to end it"
     );
 }
 
@@ -73,9 +73,9 @@ fn keys_in_another_spelling_are_read_and_their_lines_named() {
     let config = understood(
         COMPLETE.replace("node.id", "export node.id").replace("log.dirs", "Log.Dirs") + "NUM.PARTITIONS=3\n",
         &[
-            "line 1 of FILE is taken as node.id: `export` belongs to a shell; write node.id=",
-            "line 6 of FILE is taken as log.dirs: Kafka does not know Log.Dirs; write log.dirs=",
-            "line 7 of FILE is taken as num.partitions: Kafka does not know NUM.PARTITIONS; write num.partitions=",
+            "line 1 of FILE is treated as node.id: `export` is shell syntax; write node.id=",
+            "line 6 of FILE is treated as log.dirs: Kafka has no key Log.Dirs; write log.dirs=",
+            "line 7 of FILE is treated as num.partitions: Kafka has no key NUM.PARTITIONS; write num.partitions=",
         ],
     );
     assert_eq!((config.node_id, &*config.static_config["num.partitions"]), (7, "3"));
@@ -92,17 +92,18 @@ fn a_file_that_is_no_brokers_starts_none() {
     for (text, expected) in [
         (
             "bootstrap.servers=a:1\ngroup.id=b\n",
-            "FILE holds no configuration of a broker (line 1 sets bootstrap.servers): name the broker's server.properties",
+            "FILE contains no broker configuration (line 1 sets bootstrap.servers): specify the broker's \
+             server.properties",
         ),
         (
             "# variables\nKAFKA_NODE_ID=1\n",
-            "FILE holds no configuration of a broker (line 2 sets KAFKA_NODE_ID): KAFKA_* variables belong into the \
-             environment; in a file KAFKA_NODE_ID is node.id",
+            "FILE contains no broker configuration (line 2 sets KAFKA_NODE_ID): KAFKA_* variables belong in the \
+             environment; in a file, write node.id instead of KAFKA_NODE_ID",
         ),
         (
             "# nothing\n",
-            "FILE is empty, and a broker without configuration would serve all interfaces: copy Kafka's \
-             config/server.properties into it, or name no file to serve this machine only",
+            "FILE is empty, and a broker without configuration would listen on all interfaces: copy Kafka's \
+             config/server.properties into it, or start without a file to listen on localhost only",
         ),
     ] {
         assert_eq!(with_file(text, "CLUSTER_ID=x").unwrap_err(), expected);
@@ -128,8 +129,8 @@ fn log_dirs_are_taken_literally_and_shown() {
     let drive = understood(
         COMPLETE.replace("/data/a", "C:\\kafka\\logs"),
         &[&format!(
-            "log.dirs in line 6 of FILE is taken literally, as in Kafka: the directory is {}/C:kafkalogs; write a path of \
-         this machine, with / between the folders",
+            "log.dirs in line 6 of FILE is taken literally, as in Kafka: the directory is {}/C:kafkalogs; write a path \
+             that is valid on this machine, with / between the directories",
             here.display()
         )],
     );
@@ -146,8 +147,8 @@ fn log_dirs_are_taken_literally_and_shown() {
 
 #[test]
 fn a_controllers_listener_is_found_without_its_name() {
-    let warning = "controller.listener.names is missing, which Kafka refuses: CONTROLLER is taken as the controller's \
-                   listener, and port 9093 serves controllers and administrators only; set controller.listener.names=CONTROLLER";
+    let warning = "controller.listener.names is missing, which Kafka refuses: CONTROLLER is used as the controller's \
+        listener, and port 9093 serves controllers and administrators only; set controller.listener.names=CONTROLLER";
     let nameless = COMPLETE.replace("controller.listener.names=CONTROLLER\n", "");
     let config = understood(&nameless, &[warning]);
     assert_eq!((config.listeners.len(), config.controller_listeners.len()), (1, 1));
@@ -162,8 +163,9 @@ fn what_kafka_refuses_and_this_broker_takes_is_one_warning_with_its_cure() {
         "listeners=PLAINTEXT://:9092\nbroker.id=3\nlog.dirs=/data/a,\n",
         &[
             "log.dirs in line 3 of FILE has a comma without a value, which Kafka refuses; remove the comma",
-            "FILE lacks controller.listener.names, controller.quorum.bootstrap.servers, process.roles, which Kafka refuses: \
-         this node starts as broker and controller; take the missing lines from Kafka's config/server.properties",
+            "FILE does not set controller.listener.names, controller.quorum.bootstrap.servers, process.roles, which \
+             Kafka requires: this node starts as broker and controller; copy the missing lines from Kafka's \
+             config/server.properties",
         ],
     );
 }
@@ -179,8 +181,8 @@ fn a_misspelt_key_names_the_nearest_one() {
     );
     assert_eq!(
         with_file("broker.id=1\nlistener=PLAINTEXT://127.0.0.1:9092\n", "").unwrap_err(),
-        "Kafka has no key listener in line 2 of FILE, and without listeners this broker would serve all interfaces; write \
-         listeners="
+        "Kafka has no key listener in line 2 of FILE, and without listeners this broker would listen on all \
+         interfaces; write listeners="
     );
 }
 
@@ -188,8 +190,8 @@ fn a_misspelt_key_names_the_nearest_one() {
 fn a_refused_value_is_found_by_its_place() {
     assert_eq!(
         with_file(format!("{COMPLETE}num.partitions=3 # three\n"), "").unwrap_err(),
-        "Invalid value 3 # three for configuration num.partitions: Not a number of type INT (num.partitions is set in line \
-         7 of FILE; give the comment a line of its own)"
+        "Invalid value 3 # three for configuration num.partitions: Not a number of type INT (num.partitions is set in \
+         line 7 of FILE; move the comment to its own line)"
     );
     assert_eq!(
         with_file(COMPLETE, "KAFKA_BROKER_ID=8").unwrap_err(),

@@ -480,7 +480,7 @@ fn a_relation_between_keys_that_kafka_refuses_is_refused_where_it_harms_and_told
         ),
         (
             "group.consumer.assignors=range,org.apache.kafka.coordinator.group.assignor.RangeAssignor",
-            "group.consumer.assignors names the assignor range twice",
+            "group.consumer.assignors lists the assignor range twice",
         ),
     ] {
         let warnings = load(&sources("", overrides)).unwrap().warnings;
@@ -516,8 +516,8 @@ fn only_kafkas_own_assignors_are_accepted() {
         refused(
             &format!("group.consumer.assignors={assignors}"),
             &format!(
-                "group.consumer.assignors={assignors} is not supported: Class {class} cannot be found; this broker has the \
-                 assignors uniform and range"
+                "group.consumer.assignors={assignors} is not supported: Class {class} cannot be found; this broker \
+                 supports the uniform and range assignors"
             ),
         );
     }

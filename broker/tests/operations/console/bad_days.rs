@@ -97,13 +97,13 @@ fn a_connector_whose_task_has_failed_counts_as_failed() {
     assert_eq!(names("connectors"), ["second", "first"]);
     assert_eq!(names("connectors?q=failed"), ["second"]);
 
-    let offers = |name| http.get(&format!("restart-connector?name={name}")).body.contains("What has failed");
+    let offers = |name| http.get(&format!("restart-connector?name={name}")).body.contains("Only what has failed");
     assert_eq!([offers("first"), offers("second")], [false, true]);
     http.act("restart-connector?name=first", &[]).expect(303, "");
     assert_eq!(worker.count("POST /connectors/first/restart?includeTasks=true&onlyFailed=false"), 1);
 
     let page = http.get("connector?name=second");
-    page.expect(200, "does not name this Kafka cluster");
+    page.expect(200, "does not report that it uses this Kafka cluster");
     assert!(!page.body.contains("orders"));
 }
 
@@ -115,7 +115,7 @@ fn the_overview_names_the_servers_that_do_not_answer() {
         start(&with_workers(&dead), None, Cluster { schemas, ..cluster(&nodes.bootstrap(), Protection::Open) });
 
     let page = until_overview(&Http::to(&console.unwrap()), "Kafka Connect cannot be read");
-    assert!(page.contains("The schema registry cannot be read") && !page.contains("All is well"));
+    assert!(page.contains("The schema registry cannot be read") && !page.contains("Healthy"));
 }
 
 /// Each request to the silent worker kept one of four shared turns for 30 seconds.
@@ -157,7 +157,7 @@ fn the_console_reaches_its_provider_through_the_proxy() {
     let protection = Protection::Login { mechanisms: vec!["OAUTHBEARER".to_owned()] };
     let console = start(&keys, None, cluster(&format!("127.0.0.1:{}", free_port()), protection)).unwrap();
 
-    Http::to(&console).get("sign-in").expect(502, "no answer from");
+    Http::to(&console).get("sign-in").expect(502, "no response from");
     assert_eq!(proxy.count("CONNECT login.test:443"), 1);
 }
 

@@ -59,7 +59,7 @@ fn a_slow_decommission_keeps_other_sessions_out_and_can_be_cancelled() {
     act(browser, "Decommission", &[&fields[..], &[("throttle", "1000")]].concat());
     browser.wait_for_text("main td", "t-0");
     Http::to(&console).act("rebalance", &[("confirm", "rebalance")]).expect(422, "");
-    Http::to(&console).act("decommission", &fields).expect(422, "moving replicas already");
+    Http::to(&console).act("decommission", &fields).expect(422, "already moving replicas");
 
     act(browser, "Cancel moves", &[("confirm", "cancel")]);
     until_output(&nodes, "reassign-partitions --list", "No partition reassignments", true);
@@ -233,7 +233,7 @@ fn deletions(nodes: &Nodes, browser: &mut Browser) {
     browser.follow("aside a", "Topics");
     browser.follow("td a", "retry");
     begin(browser, "Delete records", &[("before", "60"), ("confirm", "retry")]);
-    browser.wait_for_text("dialog", "This deletes 60 records");
+    browser.wait_for_text("dialog", "This permanently deletes 60 records");
     finish(browser);
     assert_eq!(consume(nodes, "retry"), "0 k filler \n");
 

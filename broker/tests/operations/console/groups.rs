@@ -101,7 +101,7 @@ fn a_share_group_shows_its_own_dead_letters_to_those_who_may_read_them() {
         ("Describe --topic dlq.jobs", LETTERS),
     ] {
         nodes.run(&format!("acls --add --allow-principal User:nobody --operation {right}"));
-        assert!(!until_shown(&nobody, target, "You lack the permission").body.contains("&lt;u&gt;"));
+        assert!(!until_shown(&nobody, target, "You are not authorized to see this").body.contains("&lt;u&gt;"));
     }
     nodes.run("acls --add --allow-principal User:nobody --operation Read --topic dlq.jobs");
     until_shown(&nobody, LETTERS, "&lt;u&gt;");

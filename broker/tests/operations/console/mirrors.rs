@@ -21,7 +21,9 @@ fn a_mirror_shows_on_its_page_on_the_overview_and_on_its_topic() {
     std::fs::write(&file, format!("bootstrap.servers={}", source.bootstrap())).unwrap();
     nodes.run(&format!("cluster-mirrors --mirror old --create --mirror-config {}", file.display()));
     nodes.run("cluster-mirrors --mirror old --start --topics orders");
-    for (view, text) in [("mirrors", "MIRRORING"), ("", "./mirrors"), ("topic?name=orders", "It refuses producers")] {
+    for (view, text) in
+        [("mirrors", "MIRRORING"), ("", "./mirrors"), ("topic?name=orders", "The topic rejects producers")]
+    {
         until(text, || http.get(view).body.contains(text).then_some(()));
     }
     assert!(!http.get("topic?name=own").body.contains("./mirrors"));

@@ -64,7 +64,7 @@ fn pages_searches_and_the_export_have_each_record_once() {
 
     nodes.run("consumer-groups --reset-offsets --group g --topic t --to-offset 1 --execute");
     http.get("groups?all=1").expect(200, ">769<");
-    http.get("group?id=g&all=1").expect(200, "only markers");
+    http.get("group?id=g&all=1").expect(200, "only transaction markers");
 }
 
 #[test]
@@ -114,13 +114,13 @@ fn a_dead_broker_blanks_only_its_own_cells() {
     until("the broker is down", || http.get("").body.contains("1 partition offline").then_some(()));
     until("the coordinator has moved", || (http.get("group?id=readers").status == 200).then_some(()));
     http.get("topic?name=t").expect(200, "survivor");
-    http.get("topic?name=t").expect(200, "Partition 1: No leader");
+    http.get("topic?name=t").expect(200, "Partition 1: No partition leader");
     for (view, text) in [("topics?all=1&kind=unwell", "1 offline"), ("brokers?all=1", ">down<")] {
         until(text, || http.get(view).body.contains(text).then_some(()));
     }
     let more =
         http.get("topic?name=t").between("<nav class=\"pager\"><a class=\"button small\" href=\"", "\"").remove(0);
-    http.get("export?name=t").expect(502, "No leader");
+    http.get("export?name=t").expect(502, "No partition leader");
     for view in views().iter().filter(|view| !view.starts_with("rebalance")) {
         assert!(http.get(view).status < 500, "{view}");
     }
@@ -133,5 +133,5 @@ fn a_dead_broker_blanks_only_its_own_cells() {
     nodes.kill(3);
     nodes.kill(1);
     nodes.kill(2);
-    http.get("topics").expect(502, "The cluster does not answer");
+    http.get("topics").expect(502, "The cluster does not respond");
 }

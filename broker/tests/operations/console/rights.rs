@@ -36,7 +36,7 @@ fn a_page_offers_only_allowed_actions_and_its_refreshes_cause_no_denial() {
 
     allow("--operation Describe --group readers --topic orders", "");
     allow("--operation Read --group readers", "reset-offsets");
-    until("the doctor is skipped", || reader.get("?all=1").body.contains("not all was checked").then_some(()));
+    until("the doctor is skipped", || reader.get("?all=1").body.contains("some checks could not run").then_some(()));
 
     let denials = || {
         nodes

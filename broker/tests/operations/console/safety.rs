@@ -111,7 +111,7 @@ fn only_a_user_with_a_login_and_acls_reads_or_changes_anything() {
     // The same requests succeed for the admin, and the log has them without their secrets.
     try_all(&admin, &[303]);
     let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
-    assert!(log.contains("User admin at 127.0.0.1 asks to delete topic orders"), "{log}");
+    assert!(log.contains("User admin at 127.0.0.1 requested to delete topic orders"), "{log}");
     assert!(log.contains("User nobody at 127.0.0.1 failed to create topic new"), "{log}");
     assert!([PASSWORD, "daves-password", "secret-record", "the-value"].iter().all(|secret| !log.contains(secret)));
 }
@@ -142,8 +142,8 @@ fn a_session_ends_with_its_password_a_host_acl_or_a_logout() {
 
     let nobody = http.after(&http.log_in("nobody", PASSWORD));
     has_host_acl.store(true, Ordering::Relaxed);
-    nobody.get("topics").expect(403, "ACL with a host");
-    http.log_in("nobody", PASSWORD).expect(403, "ACL with a host");
+    nobody.get("topics").expect(403, "ACL for a specific host");
+    http.log_in("nobody", PASSWORD).expect(403, "ACL for a specific host");
 
     admin.get("logout").expect(404, "");
     admin.post("logout", &[]).expect(303, "");
@@ -167,11 +167,13 @@ fn the_built_in_console_of_a_secured_node_needs_a_login_and_refuses_host_acls() 
     let [admin, nobody] = ["admin", "nobody"].map(|user| http.after(&http.log_in(user, PASSWORD)));
     nobody.act("create-topic", &[("topic", "t")]).expect(403, "Authorization failed");
     admin.act("create-topic", &[("topic", "t")]).expect(303, "");
-    until("the log has it", || nodes.log(1).contains("User admin at 127.0.0.1 asks to create topic t").then_some(()));
+    until("the log has it", || {
+        nodes.log(1).contains("User admin at 127.0.0.1 requested to create topic t").then_some(())
+    });
 
     nodes.run("acls --add --allow-principal User:nobody --allow-host 127.0.0.1 --operation Read --topic t");
     until("the session ends", || (nobody.get("topics").status == 403).then_some(()));
-    http.log_in("nobody", PASSWORD).expect(403, "ACL with a host");
+    http.log_in("nobody", PASSWORD).expect(403, "ACL for a specific host");
     admin.get("topics").expect(200, "");
 
     // No ACL applies to a super user.
@@ -222,7 +224,9 @@ fn beyond_loopback_a_login_needs_https_or_a_proxy() {
     // The node's own certificate must not reach a console.
     let mut borrowing = secured.cluster();
     borrowing.settings.connector.tls = Some(tls);
-    assert!(start(&keys(), None, borrowing).unwrap_err().to_string().contains("no password or certificate"));
+    assert!(
+        start(&keys(), None, borrowing).unwrap_err().to_string().contains("must not have a password or certificate")
+    );
 }
 
 #[test]
@@ -262,11 +266,13 @@ fn the_command_guards_its_own_credentials_with_a_token() {
     // With a login, the console ignores the credentials in the file.
     let console = run("--listener http://127.0.0.1:0 --login").unwrap();
     let http = Http::to(&console);
-    http.after(&http.log_in("nobody", PASSWORD)).get("topic?name=t").expect(403, "permission");
+    http.after(&http.log_in("nobody", PASSWORD)).get("topic?name=t").expect(403, "not authorized to see this");
 
     let mut borrowing = cluster(&secured.address, Protection::Open);
     borrowing.settings = Settings::read(&parse(properties.as_bytes())).unwrap();
-    assert!(start(&keys(), None, borrowing).unwrap_err().to_string().contains("no password or certificate"));
+    assert!(
+        start(&keys(), None, borrowing).unwrap_err().to_string().contains("must not have a password or certificate")
+    );
 }
 
 #[test]
@@ -301,13 +307,13 @@ fn reading_creates_nothing_and_bad_input_gets_a_message() {
     }
 
     // A destructive action needs the name, and the values whose effect was shown.
-    http.act("delete-topic?name=orders", &[("confirm", "order")]).expect(422, "not the name");
+    http.act("delete-topic?name=orders", &[("confirm", "order")]).expect(422, "name does not match");
     http.post("delete-topic?name=orders", &[("confirm", "orders")]).expect(422, "Check the effect");
     let preview = http.post("delete-records?name=orders", &[("before", "0"), ("preview", "1")]);
     let other = [("before", "1"), ("confirm", "orders")];
-    http.confirm(&preview, "delete-records?name=orders", &other).expect(422, "This deletes 1 record");
-    http.act("configure-topic?name=orders&key=retention.ms", &[("value", "1")]).expect(422, "not the name");
-    http.act("add-partitions?name=orders", &[("total", "2")]).expect(422, "not the name");
+    http.confirm(&preview, "delete-records?name=orders", &other).expect(422, "This permanently deletes 1 record");
+    http.act("configure-topic?name=orders&key=retention.ms", &[("value", "1")]).expect(422, "name does not match");
+    http.act("add-partitions?name=orders", &[("total", "2")]).expect(422, "name does not match");
 
     // A large form does not produce a large page.
     let (quotes, blanks) = ("\"".repeat(1_000_000), format!("a={}b", " ".repeat(200_000)));

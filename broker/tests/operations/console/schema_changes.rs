@@ -90,6 +90,6 @@ fn a_login_for_all_users_gives_nobody_more_rights() {
     nobody.act("register-schema", &referring).expect(403, "Describe on the topic");
     nobody.get("register-schema?name=a-value").expect(403, "Describe on the topic");
     nobody.act("delete-schema?name=b-value", &[("confirm", "b-value")]).expect(403, "AlterConfigs on the topic b");
-    admin.act("delete-schema?name=b-value", &[("confirm", "b")]).expect(422, "This is not the name");
+    admin.act("delete-schema?name=b-value", &[("confirm", "b")]).expect(422, "The name does not match");
     admin.get("subjects").expect(200, "b-value");
 }

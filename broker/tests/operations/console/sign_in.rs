@@ -133,7 +133,7 @@ fn a_user_signs_in_with_the_rights_of_the_token_and_signs_out() {
     // The provider asks again who it is. Brokers could not honour an ACL with a host.
     company.secured.nodes.run("acls --add --deny-principal User:bob --deny-host 192.0.2.1 --topic mine");
     company.sign_in("bob");
-    company.browser.wait_for_text(".notice", "An ACL with a host");
+    company.browser.wait_for_text(".notice", "An ACL for a specific host");
 
     // Only a logout revokes: Keycloak would also end the user's other sessions.
     assert_eq!(said(&company.dir, "revoked"), 1);
@@ -151,15 +151,15 @@ fn a_wrong_answer_of_the_provider_begins_no_session() {
     company.open("topics");
     company.spoil("state");
     company.sign_in("alice");
-    company.browser.wait_for_text(".notice", "this browser has not begun it");
+    company.browser.wait_for_text(".notice", "it was not started in this browser");
     company.browser.look("sign-in-failed");
 
     for (what, reason) in [
         ("nonce", "the nonce of another sign-in"),
-        ("iss", "of another issuer"),
+        ("iss", "from another issuer"),
         ("aud", "for another audience"),
         ("signature", "no valid signature"),
-        ("access-audience", "The brokers refuse the token"),
+        ("access-audience", "The brokers reject the token"),
     ] {
         company.has_no_session();
         company.spoil(what);
@@ -174,12 +174,12 @@ fn a_wrong_answer_of_the_provider_begins_no_session() {
     let begun = stranger.get("sign-in?next=//other.test");
     let state = begun.header("location").split("state=").nth(1).unwrap().split('&').next().unwrap();
     let answer = format!("signed-in?code=wrong&state={state}");
-    stranger.get(&answer).expect(401, "this browser has not begun it");
-    stranger.after(&begun).get(&answer).expect(401, "another issuer");
-    stranger.after(&begun).get(&format!("{answer}&iss=other")).expect(401, "another issuer");
+    stranger.get(&answer).expect(401, "it was not started in this browser");
+    stranger.after(&begun).get(&answer).expect(401, "a different issuer");
+    stranger.after(&begun).get(&format!("{answer}&iss=other")).expect(401, "a different issuer");
     let answer = format!("{answer}&iss=http://127.0.0.1:{}", company.provider_port);
     stranger.after(&begun).get(&answer).expect(401, "invalid_grant");
-    stranger.after(&begun).get(&format!("{answer}&error=%3Cb%3E")).expect(401, "answers &lt;b&gt;");
+    stranger.after(&begun).get(&format!("{answer}&error=%3Cb%3E")).expect(401, "returned &lt;b&gt;");
 
     // A second tab has its own cookie, and the fourth removes that of the first.
     let cookie = |answer: &Answer| answer.header("set-cookie").split(';').next().unwrap().to_owned();
@@ -193,7 +193,7 @@ fn a_wrong_answer_of_the_provider_begins_no_session() {
     company.browser.wait(&format!("location.href == 'http://127.0.0.1:{}/'", company.console_port));
 
     company.provider = None;
-    stranger.get("sign-in").expect(502, "no answer from");
+    stranger.get("sign-in").expect(502, "no response from");
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn a_session_outlasts_its_first_token_until_the_provider_refuses_or_is_gone() {
             .secured
             .nodes
             .log(1)
-            .contains("The token of user alice is not refreshed: the provider answers invalid_grant")
+            .contains("Cannot refresh the token of user alice: the provider returned invalid_grant")
     );
 
     company.spoil("nothing");

@@ -45,8 +45,8 @@ fn a_healthy_cluster_has_no_finding_and_each_dead_node_adds_some() {
     assert_eq!(diagnosis.exit_code(), 1);
     assert_evidence(&diagnosis, "broker-down", "broker 3 is fenced; replicas on it: 8");
     assert_evidence(&diagnosis, "voter-down", "voter 3");
-    assert_evidence(&diagnosis, "partitions-under-replicated", "orders-0 is behind on 3");
-    assert_eq!(finding(&diagnosis, "partitions-offline").evidence, ["single-0 has replicas on 3"]);
+    assert_evidence(&diagnosis, "partitions-under-replicated", "orders-0 has out-of-sync replicas [3]");
+    assert_eq!(finding(&diagnosis, "partitions-offline").evidence, ["single-0 has replicas [3]"]);
     assert_eq!(finding(&diagnosis, "partitions-under-min-isr").evidence.len(), 1);
     for id in ["partitions-offline", "partitions-under-min-isr", "partitions-under-replicated", "voter-down"] {
         cure(&finding(&diagnosis, id).commands);
@@ -81,7 +81,7 @@ fn the_command_gives_a_missing_disk_up() {
 
     let servers = nodes.bootstrap();
     let diagnosis = until_findings(&servers, &["log-dir-missing", "partitions-offline"]);
-    assert_evidence(&diagnosis, "log-dir-missing", "broker 1 does not find the log dir of orders-0");
+    assert_evidence(&diagnosis, "log-dir-missing", "broker 1 cannot find the log dir of orders-0");
     cure(&finding(&diagnosis, "log-dir-missing").commands);
     until_findings(&servers, &[]);
 }
@@ -117,7 +117,7 @@ fn the_commands_cure_risky_replicas_and_configs() {
 
     nodes.run("topics --create --topic eastern --replica-assignment 1:2 --config min.insync.replicas=1");
     let diagnosis = until_findings(&servers, &["replicas-in-one-rack"]);
-    assert_evidence(&diagnosis, "replicas-in-one-rack", "eastern-0 is on 1, 2, all in rack east");
+    assert_evidence(&diagnosis, "replicas-in-one-rack", "eastern-0 has replicas [1, 2], all in rack east");
     // The disk of the test machine may be nearly full.
     cure(&[format!("{} --yes --keep-free 0", diagnosis.report.findings[0].commands[0])]);
     until_findings(&servers, &[]);

@@ -62,7 +62,7 @@ fn a_hanging_transaction_is_found_and_its_command_aborts_it() {
 
     produce(&nodes, "orders", Some(8), 20);
     let diagnosis = until_findings(&nodes.bootstrap(), &["transaction-hanging"]);
-    assert_evidence(&diagnosis, "transaction-hanging", "orders-0 from offset 1, by producer 8");
+    assert_evidence(&diagnosis, "transaction-hanging", "orders-0: open since offset 1, producer 8");
 
     cure(&diagnosis.report.findings[0].commands);
     until_findings(&nodes.bootstrap(), &[]);
@@ -82,7 +82,10 @@ fn an_offset_below_the_log_start_is_found_and_its_command_resets_it() {
     fs::write(&file, r#"{"version": 1, "partitions": [{"topic": "orders", "partition": 0, "offset": 2}]}"#).unwrap();
     nodes.run(&format!("delete-records --offset-json-file {}", file.display()));
     let diagnosis = until_findings(&nodes.bootstrap(), &["offsets-deleted"]);
-    assert_eq!(diagnosis.report.findings[0].evidence, ["group too slow is at 1 in orders-0, which starts at 2"]);
+    assert_eq!(
+        diagnosis.report.findings[0].evidence,
+        ["group too slow has committed offset 1 in orders-0, which starts at 2"]
+    );
 
     cure(&diagnosis.report.findings[0].commands);
     until_findings(&nodes.bootstrap(), &[]);

@@ -106,7 +106,7 @@ fn a_group_that_stands_still_is_found_with_its_cause_and_one_that_has_read_all_i
     let mut member = Member::of(&nodes);
     member.arrive_at(1);
     let diagnosis = until_findings(&words, &["group-stalled"]);
-    assert_evidence(&diagnosis, "group-stalled", "group shop stands at offset 1 of orders-0 with a lag of 2");
+    assert_evidence(&diagnosis, "group-stalled", "group shop is at offset 1 of orders-0 with a lag of 2");
 
     member.arrive_at(3);
     until_findings(&words, &[]);
@@ -189,7 +189,7 @@ fn a_share_group_whose_member_takes_nothing_stands_still() {
     let mut stay = || until("the member has joined", || (member.ask(join.clone()).error_code == 0).then_some(()));
     stay();
     let diagnosis = until_findings(&words, &["group-stalled"]);
-    assert_evidence(&diagnosis, "group-stalled", "group shop stands at offset 0 of orders-0 with a lag of 3");
+    assert_evidence(&diagnosis, "group-stalled", "group shop is at offset 0 of orders-0 with a lag of 3");
 
     nodes.run("console-share-consumer --group shop --topic orders --max-messages 3");
     stay();

@@ -65,7 +65,7 @@ fn a_wrong_advertised_address_is_named() {
         assert_evidence(&diagnosis, id, "broker 1 advertises");
 
         let disks = diagnosis.report.skipped.iter().find(|skipped| skipped.check == "disks");
-        assert_eq!(disks.unwrap().reason, "broker 1 does not answer");
+        assert_eq!(disks.unwrap().reason, "broker 1 does not respond");
     }
 
     for servers in [foreign, format!("{},{}", nodes.address(1), other_cluster.address(1))] {
@@ -113,7 +113,7 @@ fn a_crossed_address_a_missing_listener_and_a_dead_port_between_brokers_are_name
     assert_evidence(
         &diagnosis,
         "advertised-wrong-broker",
-        &format!("broker 2 advertises {crossed}, and broker 1 answers"),
+        &format!("broker 2 advertises {crossed}, but broker 1 responds"),
     );
     assert_eq!(diagnosis.exit_code(), 1);
 
@@ -124,7 +124,7 @@ fn a_crossed_address_a_missing_listener_and_a_dead_port_between_brokers_are_name
     });
     assert_evidence(&diagnosis, "listener-missing", "broker 2");
     let rebalance = run(milena().args(["rebalance", "--dry-run", "--bootstrap-server", &lonely]));
-    assert!(rebalance.stderr.contains("Broker 2 runs, but lacks the listener"), "{rebalance:?}");
+    assert!(rebalance.stderr.contains("Broker 2 is running, but does not have the listener"), "{rebalance:?}");
     assert_evidence(&diagnosis, "leader-unreachable", &format!("(INNER://{dead})"));
     assert_eq!(doctor(&nodes.address(1), "").report.findings[0].id, "leader-unreachable");
 

@@ -70,7 +70,7 @@ fn a_node_has_caught_up_once_and_is_in_sync_only_while_it_keeps_up() {
     nodes.signal(follower, "STOP");
     produce(&nodes, "orders", 10_000);
     nodes.signal(follower, "CONT");
-    until_says(&ports[&follower], "/readyz?in-sync", 503, "1 partitions lack this node");
+    until_says(&ports[&follower], "/readyz?in-sync", 503, "1 partitions do not have this node");
     until_says(&ports[&follower], "/readyz?caught-up", 200, "ok");
     until_says(&ports[&1], "/readyz?caught-up&in-sync", 200, "ok");
 }
@@ -79,7 +79,7 @@ fn a_node_has_caught_up_once_and_is_in_sync_only_while_it_keeps_up() {
 fn a_mistake_in_our_own_keys_fails_the_start() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     for (properties, reason) in [
-        (&*format!("metrics.listener=http://{}", taken.local_addr().unwrap()), "the metrics cannot listen on"),
+        (&*format!("metrics.listener=http://{}", taken.local_addr().unwrap()), "the metrics server cannot listen on"),
         ("metrics.listener=9404", "expected http://HOST:PORT"),
         ("metrics.listener=https://127.0.0.1:0", "https needs ssl.keystore"),
         ("metrics.partitions=some", "expected one of none, dashboard, all"),

@@ -37,12 +37,12 @@ fn the_agents_port_has_the_names_of_its_rules_or_stays_closed() {
     drop(node);
 
     let taken = TcpListener::bind(&address).unwrap();
-    assert!(start_with_agent(&nodes, port, &file).1.contains("the metrics cannot listen on"));
+    assert!(start_with_agent(&nodes, port, &file).1.contains("the metrics server cannot listen on"));
     drop(taken);
     fs::write(&file, "httpServer: {authentication: {basic: {username: a, password: b}}}").unwrap();
     for file in [file, nodes.dir().join("missing.yml")] {
         let (_node, log) = start_with_agent(&nodes, port, &file);
-        assert!(log.contains("stays closed") && get(&address, "/metrics").is_none(), "{log}");
+        assert!(log.contains("cannot serve metrics on the port") && get(&address, "/metrics").is_none(), "{log}");
     }
 }
 

@@ -31,7 +31,7 @@ fn decommission_refuses_to_lose_replicas_or_the_quorum() {
     until_all_see(&nodes, &[1, 2, 3, 4], |rows| rows.len() == 1);
     let before = metadata(&nodes, 1);
 
-    check(&nodes, "decommission 4 --yes --keep-free 100", "Too little room would remain");
+    check(&nodes, "decommission 4 --yes --keep-free 100", "Too little disk space would remain");
     check(&nodes, &format!("decommission 4 {ANY_DISK}"), "Nothing was changed.");
     check(&nodes, &decommission(1), "upgrade --feature kraft.version=1");
     let said = nodes.run(&format!("decommission 4 --dry-run {ANY_DISK}"));
@@ -42,7 +42,7 @@ fn decommission_refuses_to_lose_replicas_or_the_quorum() {
     nodes.run("features upgrade --feature kraft.version=1");
     nodes.kill(4);
     until_all_see(&nodes, &[1, 2, 3], |rows| rows[0].leader < 0);
-    check(&nodes, &decommission(4), "No leader can send the records of single-0.");
+    check(&nodes, &decommission(4), "Cannot copy partitions that have no leader: single-0.");
     check(&nodes, "rebalance --yes", "Broker 4 is down, and has 1 replica.");
 
     nodes.kill(3);
@@ -53,7 +53,7 @@ fn decommission_refuses_to_lose_replicas_or_the_quorum() {
 #[test]
 fn decommission_refuses_the_last_broker_the_last_voter_and_hidden_topics() {
     let mut nodes = Nodes::started(1, AUTHORIZER);
-    check(&nodes, "decommission 1 --yes", "Broker 1 is the last broker that runs.");
+    check(&nodes, "decommission 1 --yes", "Broker 1 is the last running broker.");
 
     nodes.add_broker();
     nodes.start_all();
@@ -65,7 +65,7 @@ fn decommission_refuses_the_last_broker_the_last_voter_and_hidden_topics() {
     until("the log exists", || nodes.run("log-dirs --describe").contains("secret-0").then_some(()));
     nodes.run("acls --add --deny-principal User:ANONYMOUS --operation All --topic secret");
     until_all_see(&nodes, &[1, 2], <[_]>::is_empty);
-    check(&nodes, "decommission 2 --yes", "This user may not describe every topic");
+    check(&nodes, "decommission 2 --yes", "This user is not authorized to describe every topic");
 }
 
 #[test]
@@ -78,9 +78,16 @@ fn a_lasting_throttle_stays_and_a_cordoned_broker_gets_nothing() {
     nodes.start_all();
     until_all_see(&nodes, &[1, 2, 3], |rows| rows.len() == 4);
 
-    check(&nodes, &format!("rebalance --yes --throttle 1000 {ANY_DISK}"), "All replicas of slow are throttled.");
+    check(
+        &nodes,
+        &format!("rebalance --yes --throttle 1000 {ANY_DISK}"),
+        "All replicas of slow are already throttled.",
+    );
     let said = nodes.run(&format!("rebalance --yes {ANY_DISK}"));
-    assert!(said.contains("Broker 3 is left out") && said.ends_with("Done: 2 partitions changed.\n"), "{said}");
+    assert!(
+        said.contains("Broker 3 is excluded from the plan") && said.ends_with("Done: 2 partitions changed.\n"),
+        "{said}"
+    );
     until_all_see(&nodes, &[1, 2, 3], |rows| rows.iter().filter(|row| row.replicas == [2]).count() == 2);
     assert!(nodes.run("configs --describe --topic slow").contains("leader.replication.throttled.replicas=*"));
 }
@@ -88,7 +95,7 @@ fn a_lasting_throttle_stays_and_a_cordoned_broker_gets_nothing() {
 #[test]
 fn a_server_that_does_not_answer_is_named_at_once() {
     let closed = format!("127.0.0.1:{}", free_port());
-    for (server, reason) in [(&*closed, "does not answer"), ("no-port", "is not of the form host:port")] {
+    for (server, reason) in [(&*closed, "does not respond"), ("no-port", "is not of the form host:port")] {
         let ran = run(milena().args(["replicate", "--replication-factor", "3", "--bootstrap-server", server]));
         assert!(ran.code == Some(1) && ran.stderr.contains(server) && ran.stderr.contains(reason), "{ran:?}");
     }

@@ -198,7 +198,7 @@ fn a_voter_leaves_with_the_partitions_that_it_got_after_the_plan() {
     assert!(voters.contains("\"id\": 2") && !voters.contains("\"id\": 3"), "{status}");
 
     let said = nodes.run("replicate --replication-factor 2");
-    assert!(said.starts_with("2 partitions get more replicas\n"), "{said}");
+    assert!(said.starts_with("adding replicas to 2 partitions\n"), "{said}");
     assert!(said.ends_with("every partition has at least 2 replicas\n"), "{said}");
     assert!(metadata(&nodes, 1).1.iter().all(|row| row.replicas.len() == 2));
 }
@@ -226,12 +226,12 @@ fn moves_are_cancelled_on_request_and_for_a_new_broker_that_dies() {
 
     // As on a broker that was down when the throttle was removed.
     nodes.run("configs --alter --broker 2 --add-config leader.replication.throttled.rate=1");
-    assert!(nodes.run("rebalance --cancel --yes").contains("Remove the unused rates of 1 broker"));
+    assert!(nodes.run("rebalance --cancel --yes").contains("Remove the unused throttle rates of 1 broker"));
     until("the rate is gone", || (!has_throttle(&nodes)).then_some(()));
 
     let mut command = begin(&nodes);
     nodes.kill(2);
-    command.until_printed("Broker 2 is down, and its moves wait");
+    command.until_printed("Broker 2 is down, so its moves are waiting");
     drop(command);
     Background::start(&nodes, &format!("decommission 2 --yes {ANY_DISK}")).succeeds();
     until_all_see(&nodes, &[1], |rows| count(rows, 2) == 0);

@@ -86,7 +86,7 @@ fn a_leader_that_lacks_a_segment_waits_for_a_replica_that_has_it() {
     cluster.remove_segments(1, 2);
 
     cluster.start(1);
-    cluster.until_doctor_says("has the offsets 2 to 2 neither in remote storage nor on this disk");
+    cluster.until_doctor_says("The offsets 2 to 2 of t-0 are neither in remote storage nor on this broker's disk");
     cluster.expect(0, &["a", "b"]);
     cluster.start(2);
     cluster.expect(0, &["a", "b", "c", "d"]);
@@ -107,7 +107,7 @@ fn a_follower_with_the_missing_segment_leads_after_the_leaders_log_is_moved_away
     });
     cluster.remove_segments(1, 2);
     (1..=2).for_each(|id| cluster.start(id));
-    cluster.until_doctor_says("has the offsets 2 to 2 neither in remote storage nor on this disk");
+    cluster.until_doctor_says("The offsets 2 to 2 of t-0 are neither in remote storage nor on this broker's disk");
 
     cluster.stop(1);
     fs::rename(cluster.log_of(1, 0), cluster.dir().join("moved")).unwrap();
@@ -156,7 +156,7 @@ fn metadata_that_is_older_than_the_logs_keeps_what_they_have_given_up() {
     }
     cluster.copy_folders("backup-ID", "node-ID");
     // The leader looks at the store while its log still ends below it.
-    until("the tier is found", || (1..=3).any(|id| cluster.log(id).contains("knows more of t-0")).then_some(()));
+    until("the tier is found", || (1..=3).any(|id| cluster.log(id).contains("has a newer state of t-0")).then_some(()));
     cluster.tier(&["f"]);
     cluster.expect(0, &["a", "b", "c", "f"]);
 }
@@ -197,7 +197,7 @@ fn metadata_from_before_a_switch_off_costs_no_local_record() {
 
     cluster.copy_folders("metadata-ID", "node-ID/milena-metadata");
     cluster.until_in_sync(&[1, 2, 3]);
-    cluster.until_doctor_says("t-0 lacks its manifest");
+    cluster.until_doctor_says("the manifest (list of segments) of t-0 is");
     assert_eq!(cluster.produce_with(-1, "c"), 2);
     cluster.expect(1, &["b", "c"]);
 
@@ -279,7 +279,7 @@ fn a_running_leader_notices_that_the_store_has_lost_its_tier() {
         // The leader removes older manifests.
         _ = fs::remove_file(path);
     }
-    cluster.until_doctor_says("lacks its manifest");
+    cluster.until_doctor_says("manifest (list of segments)");
 }
 
 /// The elected replica waited for ever for the producers in that index.

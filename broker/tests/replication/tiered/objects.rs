@@ -82,7 +82,7 @@ fn verify_uploads_lost_objects_again() {
     let (cluster, objects) = Cluster::with_local_copies();
     lose_some(&objects);
     let (code, said) = cluster.verify("");
-    assert!(code == 0 && said.matches("are uploaded again").count() == 2, "{said}");
+    assert!(code == 0 && said.matches("were uploaded again").count() == 2, "{said}");
     assert!(are_back(&objects));
 }
 
@@ -96,7 +96,10 @@ fn a_lost_index_is_not_made_from_other_bytes_than_the_chunk_has() {
     fs::write(chunk, other).unwrap();
     fs::remove_file(index).unwrap();
     let (code, said) = cluster.verify("");
-    assert!(code == 1 && said.contains("The tier lacks offsets between 0 and 0") && !index.exists(), "{said}");
+    assert!(
+        code == 1 && said.contains("Remote storage is missing offsets between 0 and 0") && !index.exists(),
+        "{said}"
+    );
 
     fs::write(chunk, bytes).unwrap();
     assert_eq!(cluster.verify("").0, 0);
@@ -116,7 +119,7 @@ fn local_retention_uploads_lost_objects_first_and_a_later_loss_is_reported() {
     until("the local copies are removed", || (1..=3).all(|id| !cluster.has_segment(id, 0)).then_some(()));
     fs::remove_file(&objects[0].0).unwrap();
     let (code, said) = cluster.verify("");
-    assert!(code == 1 && said.contains("t-0 damaged: The tier lacks offsets between 0 and 0"), "{said}");
+    assert!(code == 1 && said.contains("t-0 damaged: Remote storage is missing offsets between 0 and 0"), "{said}");
 }
 
 /// A former leader reported objects as lost that its successor had removed.

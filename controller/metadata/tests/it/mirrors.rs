@@ -160,8 +160,8 @@ fn a_mirror_needs_the_level_a_name_and_another_cluster() {
     let created =
         |password: &str| MirrorChange::Create { config: config(password), source_cluster_id: "source".into() };
     let altered = |id: &str| MirrorChange::Alter { config: config("other"), source_cluster_id: id.into() };
-    refuses(cluster, "new", creation("here"), ResponseError::InvalidRequest, "id of this cluster");
-    refuses(cluster, "a b", creation("source"), ResponseError::InvalidRequest, "no valid name");
+    refuses(cluster, "new", creation("here"), ResponseError::InvalidRequest, "same cluster id as this cluster");
+    refuses(cluster, "a b", creation("source"), ResponseError::InvalidRequest, "not a valid mirror name");
     refuses(cluster, "new", created(&"x".repeat(1 << 20)), ResponseError::InvalidConfig, "limit");
     refuses(cluster, "old", created("other"), ResponseError::DuplicateResource, "--alter");
     refuses(cluster, "new", altered("source"), ResponseError::ResourceNotFound, "does not exist");
@@ -204,7 +204,7 @@ fn a_mirror_takes_no_topic_that_is_not_its_own() {
     create(cluster, vec![new_topic("own", 1, 1)]);
     accepts(cluster, "second", creation("third"));
     leaves_out(cluster, "old", source("__consumer_offsets", 1), "internal");
-    leaves_out(cluster, "old", source("own", 2), "exists here");
+    leaves_out(cluster, "old", source("own", 2), "already exists in this cluster");
     leaves_out(cluster, "old", source("empty", -1), "no partition");
     leaves_out(cluster, "second", source("t", 3), "mirror 'old'");
     leaves_out(cluster, "old", SourceTopic { source_topic_id: Uuid::max(), ..source("t", 3) }, "created it again");
@@ -313,11 +313,11 @@ fn only_the_present_leader_reports_and_only_progress_counts() {
 fn a_recovery_deletes_only_a_failed_topic_that_never_took_writes() {
     let cluster = &mut in_state(Ending);
     let recovery = MirrorChange::Recover(vec![cluster.topic("t").id]);
-    refuses(cluster, "old", recovery.clone(), ResponseError::InvalidRequest, "no failed topic");
+    refuses(cluster, "old", recovery.clone(), ResponseError::InvalidRequest, "not a failed topic");
     step(cluster, |cluster| report(cluster, 0, ended_at(5)));
     step(cluster, failure);
     assert_eq!(leader_epochs(cluster), [1, 1]);
-    refuses(cluster, "old", recovery, ResponseError::InvalidRequest, "records that the source lacks");
+    refuses(cluster, "old", recovery, ResponseError::InvalidRequest, "records that the source does not have");
     let resume = set(cluster, Mirroring);
     assert_eq!((change(cluster, "old", resume).error, state(cluster)), (None, Ending));
 
@@ -371,7 +371,7 @@ fn a_topic_joins_a_mirror_in_a_new_leader_epoch() {
         let topic_id = cluster.topic("t").id;
         cluster.now = 9;
         accepts(cluster, "back", creation("new"));
-        leaves_out(cluster, "back", joining(Uuid::max(), &[7, 8]), "another topic");
+        leaves_out(cluster, "back", joining(Uuid::max(), &[7, 8]), "a different topic");
         leaves_out(cluster, "back", joining(topic_id, &[7]), "has copied 1");
         leaves_out(cluster, "back", joining(topic_id, &[7, if epoch == 1 { -1 } else { 4 }]), "partition 1");
 

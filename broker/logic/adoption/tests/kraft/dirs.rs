@@ -84,16 +84,16 @@ fn another_topic_id_passes_only_where_kafka_could_not_yet_delete_the_old_topic()
     let created_again = cluster(30, PartitionRecord { partition_epoch: 0, ..partition(&[1], &[1]) }, &[]);
     let (stopped, crashed) =
         (Node::stopped().with_log("/a/t-0", OTHER_ID, 9), Node::crashed().with_log("/a/t-0", OTHER_ID, 9));
-    stopped.adopts(&created_again, &["another topic id"], &["/a/t-0"]);
+    stopped.adopts(&created_again, &["a different topic id"], &["/a/t-0"]);
     crashed.adopts(&created_again, &[], &["/a/t-0"]);
-    crashed.adopts(&image(&[1], &[1]), &["another topic id"], &["/a/t-0"]);
+    crashed.adopts(&image(&[1], &[1]), &["a different topic id"], &["/a/t-0"]);
     stopped.adopts(&image(&[1, 2], &[2]), &[], &["/a/t-0"]);
 }
 
 #[test]
 fn a_missing_replica_never_leads_silently() {
     let (alone, shared) = (image(&[1], &[1]), image(&[1, 2], &[1, 2]));
-    Node::stopped().adopts(&shared, &["in no log dir: t-0"], &[]);
+    Node::stopped().adopts(&shared, &["missing from the log dirs: t-0"], &[]);
     Node::stopped().adopts(&image(&[1, 2], &[2]), &[], &[]);
     Node::crashed().adopts(&shared, &[], &["copied from other brokers: t-0"]);
     Node::crashed().releases(&shared, &["empty log: t-0"], &[]);
@@ -101,7 +101,7 @@ fn a_missing_replica_never_leads_silently() {
     Node::crashed().adopts(&alone, &[], &[]);
     Node::crashed().releases(&alone, &[], &[]);
     let listed = Node::crashed().with("/a/recovery-point-offset-checkpoint", "0\n1\nt 0 7\n");
-    listed.adopts(&alone, &["in no log dir: t-0"], &[]);
+    listed.adopts(&alone, &["missing from the log dirs: t-0"], &[]);
     listed.releases(&alone, &["empty log: t-0"], &[]);
 
     // A copy is whole only if the metadata names its log dir.
@@ -109,11 +109,11 @@ fn a_missing_replica_never_leads_silently() {
     let meta =
         format!("version=1\nnode.id=1\ncluster.id=c\ndirectory.id={}\n", milena_protocol::kafka_uuid::encode(id));
     let moving = listed.with_log(&format!("/b/t-0.{UNIQUE}-future"), TOPIC_ID, 5).with("/b/meta.properties", meta);
-    moving.adopts(&alone, &["in no log dir: t-0"], &[]);
+    moving.adopts(&alone, &["missing from the log dirs: t-0"], &[]);
     moving.adopts(&cluster(30, PartitionRecord { directories: vec![id], ..partition(&[1], &[1]) }, &[]), &[], &[]);
 
     let elsewhere = PartitionRecord { directories: vec![Uuid::from_u128(500)], ..partition(&[1], &[1]) };
-    Node::crashed().adopts(&cluster(30, elsewhere, &[]), &["log.dirs names all"], &[]);
+    Node::crashed().adopts(&cluster(30, elsewhere, &[]), &["log.dirs lists all"], &[]);
 }
 
 #[test]
@@ -135,10 +135,10 @@ fn strays_are_the_logs_that_the_metadata_does_not_place_here() {
 fn directories_that_would_stop_or_mislead_kafka_forbid_a_release() {
     let (image, node) = (image(&[1], &[1]), || Node::stopped().with_log("/a/t-0", TOPIC_ID, 5));
     node().with("/a/milena-metadata/x", "").with("/a/milena-metadata.old/x", "").releases(&image, &[], &[]);
-    node().with("/a/backup/x", "").releases(&image, &["no partitions: /a/backup"], &[]);
+    node().with("/a/backup/x", "").releases(&image, &["not partitions: /a/backup"], &[]);
     node().with("/a/backup/x", "").adopts(&image, &[], &["/a/backup"]);
     node().with_log("/b/t-0", TOPIC_ID, 5).releases(&image, &["another log dir: /b/t-0"], &[]);
-    node().with(&format!("/b/t-0.{UNIQUE}-future/unfinished-move"), "").releases(&image, &["not complete"], &[]);
+    node().with(&format!("/b/t-0.{UNIQUE}-future/unfinished-move"), "").releases(&image, &["still being moved"], &[]);
     node().with("/a/t-0/partition.metadata", "").releases(&image, &["partition.metadata: /a/t-0"], &[]);
 
     let with_stray = node().with_log(&format!("/a/u-0.{UNIQUE}-stray"), OTHER_ID, 0);

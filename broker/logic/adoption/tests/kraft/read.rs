@@ -209,10 +209,10 @@ fn a_gap_or_a_torn_batch_between_segments_is_damage() {
     let second = |offset| [batch(offset, 1, &[&creation("b")])];
     let sound = [first.clone()];
     assert_eq!(summary(read_segments(false, &[(0, &sound), (1, &second(1))])), (1, 2, "ab".into()));
-    assert_damaged(read_segments(false, &[(0, &sound), (2, &second(2))]), "offset 2 where 1 must follow");
+    assert_damaged(read_segments(false, &[(0, &sound), (2, &second(2))]), "offset 2 where offset 1 is expected");
     assert_damaged(read_segments(false, &[(0, &[first[..30].to_vec()]), (1, &[])]), "at byte 0");
-    assert_damaged(read_segments(false, &[(1, &second(1))]), "offset 1 where 0 must follow");
-    assert_damaged(read_segments(true, &[(101, &second(101))]), "offset 101 where 100 must follow");
+    assert_damaged(read_segments(false, &[(1, &second(1))]), "offset 1 where offset 0 is expected");
+    assert_damaged(read_segments(true, &[(101, &second(101))]), "offset 101 where offset 100 is expected");
 }
 
 #[test]

@@ -173,7 +173,7 @@ fn what_kafka_cannot_store_or_elect_is_refused() {
     assert_says(&refusals(11, &user), &[]);
     assert_says(&refusals(22, &[feature(ELR, 1)]), &["eligible leader replicas"]);
     assert_says(&refusals(0, &[]), &["no metadata.version"]);
-    assert_says(&check(&cluster(30, partition(&[1, 2], &[]), &[])).refusals, &["best log: t-0"]);
+    assert_says(&check(&cluster(30, partition(&[1, 2], &[]), &[])).refusals, &["most recent log: t-0"]);
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn a_mirror_forbids_a_release_until_its_topics_are_stopped_and_kafka_gets_none_o
             [MirrorRecord::Set(mirror.into()), MirrorRecord::Topic { topic_id: Uuid::from_u128(1000), topic }];
         cluster(30, partition(&[1], &[1]), &records.map(Record::Mirror))
     };
-    assert_says(&check(&image(MirrorState::Paused)).refusals, &["follow a mirror"]);
+    assert_says(&check(&image(MirrorState::Paused)).refusals, &["are being mirrored"]);
 
     let stopped = image(MirrorState::Stopped);
     assert_says(&check(&stopped).refusals, &[]);

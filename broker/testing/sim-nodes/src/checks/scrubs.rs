@@ -26,7 +26,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 /// Whether the line reports the rebuild of a diverged log, and an election may have passed that log over.
 fn follows_partial_election(cluster: &Cluster, line: &str) -> bool {
-    let rebuilt = line.split_once("has rebuilt ").filter(|_| line.contains("its leader may lack records"));
+    let rebuilt = line.split_once("has rebuilt ").filter(|_| line.contains("the leader may be missing records"));
     let Some((topic, index)) = rebuilt.and_then(|(_, rest)| rest.split(' ').next()?.rsplit_once('-')) else {
         return false;
     };
