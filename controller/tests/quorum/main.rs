@@ -495,7 +495,7 @@ async fn a_copy_of_a_running_disk_is_refused_by_the_leader_that_it_had_answered(
 
     let restored = start_on(&copy, id, nodes.config(id)).await;
     let failure = timeout(ENOUGH, restored.failed()).await.expect("it is refused");
-    assert!(failure.reason.contains("older"), "{failure}");
+    assert!(failure.reason.contains("outdated"), "{failure}");
     restored.shutdown().await;
     let again = try_to_start_on(&copy, id, nodes.config(id)).await;
     assert!(matches!(again.err(), Some(StartError::OlderCopy)));

@@ -298,7 +298,7 @@ async fn a_broker_whose_metadata_contradicts_a_restored_controller_is_told_so() 
 
     let restored = start_on(&backup, 1, nodes.config(1)).await;
     let failure = timeout(ENOUGH, running.failed()).await.expect("a broker that runs hears of it");
-    assert!(failure.reason.contains("contradicts"), "{failure}");
+    assert!(failure.reason.contains("conflicts with"), "{failure}");
     end(running).await;
 
     // The restored log grows beyond the broker's in the same term: only the content of the entries differs.
