@@ -156,7 +156,7 @@ impl Visit<'_> {
     /// Logs an action before it begins, because the browser may leave before it ends. `action` must not contain a
     /// secret or a record.
     pub(crate) fn announce(&self, action: &str) {
-        tracing::info!(target: LOGGER, "{} requested to {}", self.who(), Text(action));
+        tracing::info!(target: LOGGER, "{} asks to {}", self.who(), Text(action));
         self.account.report.take();
     }
 

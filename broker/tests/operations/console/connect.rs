@@ -160,6 +160,6 @@ fn connectors_are_shown_without_secrets_and_steered_only_with_rights() {
     admin.act("restart-connector?name=broken", &[("what", "0")]).expect(303, "");
 
     let log = nodes.log(1);
-    assert!(log.contains("requested to restart connector broken") && !log.contains(SECRET), "{log}");
+    assert!(log.contains("asks to restart connector broken") && !log.contains(SECRET), "{log}");
     assert_eq!(browser.complaints, Vec::<serde_json::Value>::new());
 }

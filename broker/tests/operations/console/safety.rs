@@ -111,7 +111,7 @@ fn only_a_user_with_a_login_and_acls_reads_or_changes_anything() {
     // The same requests succeed for the admin, and the log has them without their secrets.
     try_all(&admin, &[303]);
     let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
-    assert!(log.contains("User admin at 127.0.0.1 requested to delete topic orders"), "{log}");
+    assert!(log.contains("User admin at 127.0.0.1 asks to delete topic orders"), "{log}");
     assert!(log.contains("User nobody at 127.0.0.1 failed to create topic new"), "{log}");
     assert!([PASSWORD, "daves-password", "secret-record", "the-value"].iter().all(|secret| !log.contains(secret)));
 }
@@ -168,7 +168,7 @@ fn the_built_in_console_of_a_secured_node_needs_a_login_and_refuses_host_acls() 
     nobody.act("create-topic", &[("topic", "t")]).expect(403, "Authorization failed");
     admin.act("create-topic", &[("topic", "t")]).expect(303, "");
     until("the log has it", || {
-        nodes.log(1).contains("User admin at 127.0.0.1 requested to create topic t").then_some(())
+        nodes.log(1).contains("User admin at 127.0.0.1 asks to create topic t").then_some(())
     });
 
     nodes.run("acls --add --allow-principal User:nobody --allow-host 127.0.0.1 --operation Read --topic t");
