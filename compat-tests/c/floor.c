@@ -19,7 +19,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* About one batch of W1. */
+/* About one batch of the workload "produce". */
 enum { STEP_BYTES = 1 << 20 };
 static char buffer[STEP_BYTES];
 

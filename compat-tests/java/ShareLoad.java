@@ -18,7 +18,7 @@ import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
- * The client of the benchmark's W36: eight share consumers accept all records of one partition. Arguments: the broker and the topic.
+ * The client of the workload "share-group": eight share consumers accept all records of one partition. Arguments: the broker and the topic.
  *
  * <p>Each line of input is a step: a number of records. When the broker has confirmed so many more, the program prints a line and the
  * consumers wait. At the end of its input, it exits with 0 only if the broker has confirmed each record exactly once, and reports no lag.

@@ -11,7 +11,8 @@ use crate::{
 };
 
 /// The workloads of the training. None of them needs a JVM or a certain file system.
-const WORKLOADS: &str = "W3,W4,W6,W8,W14,W22/10,W22/848/10,W40,W41,W44,W45/lz4";
+const WORKLOADS: &str = "small-batches,small-requests,cached-read,ack-latency,transactions,rebalance/10,\
+                         rebalance/848/10,replicated,replicated-single,small-records,compressed/lz4";
 
 /// The benchmark kills its nodes, so their counters must be a mapped file. That needs this flag, and `%c` in the file's name.
 const MAPPED_COUNTERS: &str = "-Cllvm-args=-runtime-counter-relocation";

@@ -18,12 +18,12 @@ type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
 pub(crate) const ALL: [(&str, &str, Measure); 26] = [
-    ("W19", "from the start of one and of three nodes to a group's first record", super::first_record::run),
+    ("W19", "time from startup to a group's first record, on one and three nodes", super::first_record::run),
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
-    ("W33", "one more topic beside 1,000 and 10,000", one_more_topic),
-    ("W34", "ten waves of groups that come and expire", waves_of_groups),
+    ("W33", "creating a topic when 1,000 and 10,000 exist", one_more_topic),
+    ("W34", "ten waves of groups that are created and expire", waves_of_groups),
     ("W35", "metrics and console pages of 10,000 partitions and 1,000 groups", super::monitoring::run),
     ("W36", "eight share consumers accept the records of one partition", super::share_group::run),
     ("W50", "the same rate on 100 and 1,000 partitions", super::spread::partitions),
@@ -31,19 +31,19 @@ pub(crate) const ALL: [(&str, &str, Measure); 26] = [
     ("W52", "the same rate to 10 and 100 groups", super::spread::groups),
     ("W53", "a follower catches up over a link with a round trip of 50 ms", super::link::run),
     ("W54", "6 and 60 idle brokers", super::many_brokers::idle),
-    ("W55", "the controllers of 500 stand-ins and 200,000 partitions", super::many_brokers::controllers_alone),
+    ("W55", "the controllers of 500 simulated brokers and 200,000 partitions", super::many_brokers::controllers_alone),
     ("W60", "uploads to an S3 server", super::tiering::uploads),
-    ("W61", "a light load alone, and beside uploads", super::tiering::latency),
-    ("W62", "a consumer reads from a store with a latency of 100 ms", super::tiering::reads),
-    ("W63", "a start with 10 and 100 tiered segments", super::tiering::starts),
+    ("W61", "a light load alone, and during uploads", super::tiering::latency),
+    ("W62", "a consumer reads from remote storage with a latency of 100 ms", super::tiering::reads),
+    ("W63", "startup with 10 and 100 tiered segments", super::tiering::starts),
     ("W70", "a mirror copies a backlog over a link with a round trip of 50 ms", super::mirroring::over_a_link),
     ("W71", "the same copy by a mirror and by MirrorMaker 2", super::mirroring::beside_mirror_maker),
     ("W72", "a mirror of 10,000 partitions", super::mirroring::many_partitions),
-    ("W73", "the cut-over of 1,000 idle partitions", super::mirroring::cut_over),
+    ("W73", "the cutover of 1,000 idle partitions", super::mirroring::cut_over),
     ("W80", "a scrub, and a light load beside it", super::scrubbing::cost),
     ("W90", "three nodes and Java's clients on both cores", super::comparison::run),
     ("W91", "one node syncs each record of 100 partitions", super::syncs::many_partitions),
-    ("W92", "a synced topic beside one that gets gigabytes", super::syncs::beside_a_writer),
+    ("W92", "a synced topic while another topic receives gigabytes", super::syncs::beside_a_writer),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.

@@ -134,9 +134,7 @@ pub(crate) fn warn_if_busy() {
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let one_minute: f64 = load.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or(0.0);
     if one_minute > 0.5 {
-        say(&format!(
-            "the load average is {one_minute}: others are at work here, so the figures are not to be published"
-        ));
+        say(&format!("the load average is {one_minute}: other programs are running, so do not publish the figures"));
     }
 }
 

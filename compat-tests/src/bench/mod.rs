@@ -24,6 +24,7 @@ mod many_brokers;
 mod measure;
 mod mirroring;
 mod monitoring;
+mod names;
 pub(crate) mod page;
 mod pinned;
 mod report;
@@ -59,6 +60,7 @@ use crate::{
 };
 use brokers::Program;
 use client::Client;
+use names::with_names;
 use report::Report;
 use runs::Runs;
 use session::Session;
@@ -90,16 +92,17 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`) or by a set (`whole-page`, `page`, `growth`, `tiering`, `mirroring`). W19, W30 to W36 and W50 to W92 run only if they are named.
+    /// Run only these workloads (`produce,cold-read`) or sets (`whole-page`, `page`, `growth`, `tiering`, `mirroring`).
+    /// docs/benchmark.md lists the workloads, their old codes, and those that run without this option.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// How often both brokers take their turn.
+    /// How many times each broker is measured.
     #[arg(long, default_value_t = 5)]
     rounds: u32,
-    /// A few seconds for each workload, to see that everything works: the figures mean nothing.
+    /// Run each workload for a few seconds, to check that the benchmark works. The figures mean nothing.
     #[arg(long)]
     quick: bool,
-    /// Without Apache Kafka, and without the floors.
+    /// Measure only Milena: skip Apache Kafka and the floors (a program that only copies the bytes).
     #[arg(long)]
     milena_only: bool,
     /// Only checks these options.
@@ -122,7 +125,7 @@ impl Options {
         }
     }
 
-    /// Whether Kafka runs only where `docs/performance.md` shows it.
+    /// Whether Kafka runs only where the performance pages show it.
     fn is_for_page(&self) -> bool {
         self.only.iter().any(|name| name == "page" || name == "whole-page")
     }
@@ -143,17 +146,24 @@ pub(crate) fn run(options: &Options) -> Outcome<bool> {
     Ok(session.runs.report.failures.is_empty())
 }
 
-/// The ids that `--only` stands for.
-fn named(only: &[String]) -> Outcome<Vec<&str>> {
+/// The ids of all workloads that `--only` can select.
+fn ids() -> Vec<&'static str> {
     let ids = workload::ALL.iter().map(|workload| workload.id).chain([IDLE_ID, START_ID]).chain(cluster::ids());
-    let ids: Vec<_> = ids.chain(growth::ALL.map(|(id, ..)| id)).collect();
+    ids.chain(growth::ALL.map(|(id, ..)| id)).collect()
+}
 
-    let members = only.iter().map(|name| SETS.iter().find(|set| set.0 == name).map_or(name.as_str(), |set| set.1));
-    let named: Vec<_> = members.flat_map(|ids| ids.split(' ')).collect();
-    match named.iter().find(|id| !ids.contains(id)) {
-        Some(unknown) => Err(format!("no workload {unknown}; there are {}", ids.join(", ")).into()),
-        None => Ok(named),
+/// The ids of the workloads that `--only` selects. It accepts names, codes and sets.
+fn named(only: &[String]) -> Outcome<Vec<&'static str>> {
+    let (ids, mut selected) = (ids(), Vec::new());
+    let matches = |id: &str, word: &str| id == word || with_names(id) == word;
+    for item in only {
+        let members = SETS.iter().find(|set| matches(set.0, item)).map_or(item.as_str(), |set| set.1);
+        for word in members.split(' ') {
+            let unknown = || format!("no workload {word}; there are {}", with_names(&ids.join(", ")));
+            selected.push(*ids.iter().find(|id| matches(id, word)).ok_or_else(unknown)?);
+        }
     }
+    Ok(selected)
 }
 
 fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>> {
@@ -204,19 +214,41 @@ fn shown(file: &Path) -> String {
     file.strip_prefix(workspace()).unwrap_or(file).display().to_string()
 }
 
-fn section(name: &str) {
+fn section(title: &str) {
     print_line("");
-    print_line(&format!("===== {name}"));
+    print_line(&format!("===== {}", with_names(title)));
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    #[test]
+    fn every_workload_has_one_unique_name() {
+        let codes: BTreeSet<_> = ids().into_iter().filter_map(|id| id.split('/').next()).collect();
+        assert_eq!(codes, names::WORKLOADS.iter().map(|it| it.1).collect::<BTreeSet<_>>());
+
+        let unique: BTreeSet<_> = names::WORKLOADS.iter().map(|it| it.0).collect();
+        assert_eq!([unique.len(), names::WORKLOADS.len()], [codes.len(); 2]);
+        assert!(SETS.iter().all(|set| !unique.contains(set.0)), "a set hides a workload");
+    }
+
+    #[test]
+    fn a_name_and_its_code_select_the_same_workloads() {
+        for id in ids() {
+            let expected = if id == "W-TLS" { vec![id, "W-TLS/fetch"] } else { vec![id] };
+            assert_eq!(named(&[id.to_owned()]).unwrap(), expected);
+            assert_eq!(named(&[with_names(id)]).unwrap(), expected);
+        }
+        assert_eq!(named(&["cold-read/unverified".to_owned(), "W43".to_owned()]).unwrap(), ["W43/unverified", "W43"]);
+    }
 
     #[test]
     fn an_unknown_workload_is_refused() {
         let refusal = named(&["W1".to_owned(), "W2".to_owned()]).unwrap_err().to_string();
-        assert!(refusal.starts_with("no workload W2; there are W1, W1/16, W3"), "{refusal}");
+        assert!(refusal.starts_with("no workload W2; there are produce, produce/16, small-batches"), "{refusal}");
     }
 
     #[test]

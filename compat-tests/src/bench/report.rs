@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::warm_up::{self, Curve};
+use super::{
+    names::{metric_label, with_names},
+    warm_up::{self, Curve},
+};
 
 /// Whose reading it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,8 +123,8 @@ impl Report {
                 let otherwise = if self.stayed_cold(metric.workload, kafka) { "not warm" } else { "" };
                 self.ratio(metric, kafka).map_or(otherwise.to_owned(), short)
             });
-            let Metric { workload, name, unit } = metric;
-            lines.push(format!("| {workload} | {name}, {unit} | {} | {} |", cells.join(" | "), ratios.join(" | ")));
+            let (workload, label) = (with_names(metric.workload), metric_label(metric.name, metric.unit));
+            lines.push(format!("| {workload} | {label} | {} | {} |", cells.join(" | "), ratios.join(" | ")));
         }
         lines
     }
@@ -243,7 +246,7 @@ mod tests {
         ]);
         assert_eq!(report.ratio(CPU, KafkaWarm), Some(2.5));
         assert_eq!(report.ratio(CPU, Contender::KafkaFresh), None);
-        let row = "| W3 | broker CPU, µs/request | 25.0 [20.0..900] | 62.5 [60.0..65.0] |  |  | 2.50 |  |";
+        let row = "| small-batches | broker CPU, µs/request | 25.0 [20.0..900] | 62.5 [60.0..65.0] |  |  | 2.50 |  |";
         assert_eq!(report.table()[2], row);
     }
 
@@ -252,8 +255,15 @@ mod tests {
         use Contender::{KafkaWarm, Milena};
         let report =
             report_of(&[(Milena, 0, 20.0), (KafkaWarm, 0, 60.0), (KafkaWarm, 1, 60.0), (KafkaWarm, 2, OVERLOADED)]);
-        assert_eq!(report.table()[2], "| W3 | broker CPU, µs/request | 20.0 | overloaded |  |  |  |  |");
+        assert_eq!(report.table()[2], "| small-batches | broker CPU, µs/request | 20.0 | overloaded |  |  |  |  |");
         assert_eq!(report.json(&Map::new())["results"][0]["kafka_warm"]["overloaded"], true);
+    }
+
+    #[test]
+    fn the_json_identifies_a_workload_by_its_code() {
+        let json = report_of(&[(Contender::Milena, 0, 20.0)]).json(&Map::new());
+        assert_eq!(json["results"][0]["workload"], "W3");
+        assert_eq!(json["readings"][0]["workload"], "W3");
     }
 
     #[test]

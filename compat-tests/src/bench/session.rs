@@ -135,7 +135,7 @@ impl Session<'_> {
         if !self.wants(START_ID) && !self.wants(IDLE_ID) {
             return Ok(());
         }
-        section("W17 and W18: start on an empty directory, and idle");
+        section("W17 and W18: a broker starts on an empty directory, and has no load");
         let programs = [(Contender::Milena, Some(&self.milena)), (Contender::KafkaFresh, self.kafka.as_ref())];
         for _ in 0..self.options.rounds() {
             let mut brokers = Vec::new();
@@ -198,7 +198,7 @@ impl Session<'_> {
         }
         self.drop_disturbed_rounds();
         if self.wants(IDLE_ID) {
-            section("W17: idle, after load");
+            section("W17: after the load");
             for (_, broker) in &mut turns {
                 broker.resume()?;
             }
@@ -241,7 +241,7 @@ impl Session<'_> {
             .map(|(round, _)| round)
             .collect();
         if disturbed.len() == self.calibrations.len() {
-            return say("all rounds are disturbed: none is dropped, and none is worth publishing");
+            return say("the machine was disturbed in all rounds: none is dropped, but do not publish the figures");
         }
         for round in disturbed {
             say(&format!("round {} is dropped: the machine was slower than 1.5 times its median", round + 1));

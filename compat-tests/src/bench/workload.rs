@@ -1,16 +1,13 @@
 //! The workloads as data: what a topic looks like, what the client does with it, and which figures are read from it.
 //!
-//! The ids are those of the published plan: W1 bulk produce, W3 default batches, W4 one message a request, W6 reading
-//! back what is in memory, W8 latency at a fixed load, W14 transactions, W22 rebalances, W24 W8 with every message on
-//! stable storage, W43 reading from the device, W44 small records, W47 latency beside such a reader, W48 such a reader on many
-//! partitions. W17 (idle) and W18 (start) need no client and live in `still`.
+//! `names` has the name of each id. The workloads `idle` and `startup` need no client, and are in `still`.
 
 use super::coordinators::Load;
 use crate::Outcome;
 
 /// One thing the client does, and what is read from it.
 pub(crate) struct Workload {
-    /// What `--only` names and tables show.
+    /// The code that identifies the workload in the JSON files.
     pub(crate) id: &'static str,
     pub(crate) title: &'static str,
     pub(crate) partitions: i32,
@@ -133,7 +130,7 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: "W6",
-        title: "read back what W1 wrote, page cache hot",
+        title: "consume from the page cache",
         partitions: 1,
         topic: &[],
         job: Job::ReadBack { of: "W1" },
@@ -149,15 +146,15 @@ pub(crate) const ALL: &[Workload] = &[
     },
     transactions("W14", "transactions of 100 messages, one after the other", None),
     transactions("W14/10", "ten transactions of 100 messages a second", Some(100)),
-    rebalances("W22/1", "the only member of a classic group comes and goes", "classic", 1),
-    rebalances("W22/10", "the tenth member of a classic group comes and goes", "classic", 10),
-    rebalances("W22/100", "the hundredth member of a classic group comes and goes", "classic", 100),
-    rebalances("W22/848/1", "the only member of a KIP-848 group comes and goes", "consumer", 1),
-    rebalances("W22/848/10", "the tenth member of a KIP-848 group comes and goes", "consumer", 10),
-    rebalances("W22/848/100", "the hundredth member of a KIP-848 group comes and goes", "consumer", 100),
+    rebalances("W22/1", "the only member of a classic group joins and leaves", "classic", 1),
+    rebalances("W22/10", "the tenth member of a classic group joins and leaves", "classic", 10),
+    rebalances("W22/100", "the hundredth member of a classic group joins and leaves", "classic", 100),
+    rebalances("W22/848/1", "the only member of a KIP-848 group joins and leaves", "consumer", 1),
+    rebalances("W22/848/10", "the tenth member of a KIP-848 group joins and leaves", "consumer", 10),
+    rebalances("W22/848/100", "the hundredth member of a KIP-848 group joins and leaves", "consumer", 100),
     Workload {
         id: "W24",
-        title: "W8 on a topic with flush.messages=1",
+        title: "1,000 messages of 100 B a second, flush.messages=1",
         partitions: 1,
         topic: &[("flush.messages", "1")],
         job: LIGHT_LOAD,
@@ -165,7 +162,7 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: "W43",
-        title: "read back what W1 wrote, from the device",
+        title: "consume from disk",
         partitions: 1,
         topic: &[],
         job: Job::ReadBack { of: "W1" },
@@ -173,7 +170,7 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: UNVERIFIED,
-        title: "W43 with unverified.device.reads.enable",
+        title: "consume from disk with unverified.device.reads.enable",
         partitions: 1,
         topic: &[],
         job: Job::ReadBack { of: "W1" },
@@ -189,7 +186,7 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: "W47",
-        title: "a light load alone, and while a consumer reads from the device",
+        title: "a light load alone, and while a consumer reads from disk",
         partitions: 1,
         topic: &[],
         job: Job::ReadBack { of: "W1" },
@@ -197,7 +194,7 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: "W48",
-        title: "a consumer catches up on 1,000 partitions, from the device",
+        title: "a consumer catches up on 1,000 partitions, from disk",
         partitions: BACKLOG.partitions,
         topic: &[],
         job: Job::ReadBack { of: BACKLOG.id },
@@ -205,7 +202,7 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: "W-TLS",
-        title: "W1 with TLS",
+        title: "produce large batches over TLS",
         partitions: 1,
         topic: &[],
         job: bulk(1000, (500_000, 20_000), "1"),
@@ -213,7 +210,7 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: "W-TLS/fetch",
-        title: "read back what W-TLS wrote",
+        title: "consume over TLS",
         partitions: 1,
         topic: &[],
         job: Job::ReadBack { of: "W-TLS" },
@@ -224,7 +221,7 @@ pub(crate) const ALL: &[Workload] = &[
 /// The workload of three nodes.
 pub(crate) const REPLICATED: Workload = Workload {
     id: "W20",
-    title: "W1 on three nodes: 3 partitions, 3 replicas, acks=all",
+    title: "produce large batches to three nodes: 3 partitions, 3 replicas, acks=all",
     partitions: 3,
     topic: &[("min.insync.replicas", "2")],
     job: bulk(1000, (600_000, 20_000), "-1"),

@@ -1,17 +1,22 @@
-//! `cargo xtask charts`: the charts and the results of `docs/performance.md`, made from the JSON of the benchmark.
+//! `cargo xtask charts`: generates the charts and the tables of both performance pages from the JSON of the benchmark.
 //!
 //! `docs/performance/run.json` keeps the medians and ranges. All the rest follows from that file, and a test checks it.
 
 mod chart;
 mod rows;
 
-use std::{collections::BTreeSet, fmt::Display, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
     growth,
+    names::{metric_label, with_names},
     report::short,
     warm_up::{self, COMPILERS_PERCENT_MAX, Curve},
 };
@@ -19,12 +24,16 @@ use crate::{
     Outcome,
     bench::shell::{say, workspace},
 };
-use rows::{CHARTS, Row, TABLE};
+use rows::{CHARTS, MAIN_ROWS, REFERENCE_ROWS, Row};
 
 const PAGE: &str = "docs/performance.md";
+const REFERENCE_PAGE: &str = "docs/performance-reference.md";
 const COPY: &str = "docs/performance/run.json";
 const BEGIN: &str = "<!-- `cargo xtask charts` generates everything from here -->\n";
 const END: &str = "<!-- to here -->\n";
+
+/// The cells of a table row: the workload, the metric, three figures and the commit.
+type Line = [String; 6];
 
 /// One or more runs of the benchmark.
 #[derive(Default, Deserialize)]
@@ -89,13 +98,17 @@ pub(crate) fn run(files: &[PathBuf]) -> Outcome {
 /// The path and the text of each file that follows from the copy.
 fn generated() -> Outcome<Vec<(String, String)>> {
     let results: Results = serde_json::from_str(&fs::read_to_string(workspace().join(COPY))?)?;
-    let page = fs::read_to_string(workspace().join(PAGE))?;
-    let (before, rest) = page.split_once(BEGIN).ok_or("the page has no first marker")?;
-    let (_, after) = rest.split_once(END).ok_or("the page has no second marker")?;
+    let mut files: Vec<_> =
+        CHARTS.iter().map(|it| (format!("docs/performance/{}.svg", it.file), chart::svg(it, &results))).collect();
 
-    let page = [before, BEGIN, &results.markdown(), END, after].concat();
-    let charts = CHARTS.iter().map(|it| (format!("docs/performance/{}.svg", it.file), chart::svg(it, &results)));
-    Ok(charts.chain([(PAGE.to_owned(), page)]).collect())
+    let reference = [results.tables(REFERENCE_ROWS), results.floors(), results.list_of_runs()].concat();
+    for (path, tables) in [(PAGE, results.tables(MAIN_ROWS)), (REFERENCE_PAGE, reference)] {
+        let page = fs::read_to_string(workspace().join(path))?;
+        let (before, rest) = page.split_once(BEGIN).ok_or_else(|| format!("{path} has no first marker"))?;
+        let (_, after) = rest.split_once(END).ok_or_else(|| format!("{path} has no second marker"))?;
+        files.push((path.to_owned(), [before, BEGIN, &tables, "\n", END, after].concat()));
+    }
+    Ok(files)
 }
 
 impl Results {
@@ -139,6 +152,15 @@ impl Results {
         self.figures.iter().find(|figure| figure.is_in(row))
     }
 
+    fn run_of(&self, workload: &str) -> Option<&Run> {
+        self.runs.iter().find(|run| run.workloads.contains(workload))
+    }
+
+    /// The commit at which a workload was measured.
+    fn commit_of(&self, workload: &str) -> String {
+        self.run_of(workload).map(|run| text(&run.conditions["commit"])).unwrap_or_default()
+    }
+
     fn figures_of(&self, workload: &str) -> impl Iterator<Item = &Figure> {
         self.figures.iter().filter(move |figure| figure.workload == workload)
     }
@@ -152,8 +174,7 @@ impl Results {
     /// Whether Kafka's warm-up succeeded, and its JIT compilers stayed nearly idle afterwards. W17 to W19 need no warm-up,
     /// the link limits W53, and W30 to W34 lack one.
     fn is_warm(&self, workload: &str) -> bool {
-        let run = self.runs.iter().find(|run| run.workloads.contains(workload));
-        let curve = run.and_then(|run| warm_up::curve_of(&run.warm_ups, workload));
+        let curve = self.run_of(workload).and_then(|run| warm_up::curve_of(&run.warm_ups, workload));
         let compilers = self.figures_of(workload).find(|figure| figure.metric == "JIT compilers");
         let compilers = compilers.and_then(|figure| figure.kafka?.median());
         if curve.is_none() && compilers.is_none() {
@@ -167,54 +188,62 @@ impl Results {
         self.runs.iter().any(|run| run.conditions["quick"] == true)
     }
 
-    fn markdown(&self) -> String {
-        let mut lines = Vec::new();
-        if self.is_smoke_run() {
-            lines.push("**These figures come from a smoke run and mean nothing.**\n".to_owned());
-        }
-        let columns = self.head("| id | | | Milena | Kafka | Milena / Kafka |", "|---|---|---|--:|--:|--:|");
-        // A table without figures is left out.
-        let mut heading = None;
-        for row in TABLE {
-            if row.workload.is_empty() {
-                heading = Some(format!("\n### {}\n\n{columns}", row.label));
+    /// One table for each heading in `rows`.
+    fn tables(&self, rows: &[Row]) -> String {
+        let warning =
+            if self.is_smoke_run() { "\n**These figures come from a smoke run and mean nothing.**\n" } else { "" };
+        let mut tables = vec![warning.to_owned()];
+        for section in rows.chunk_by(|_, next| !next.workload.is_empty()) {
+            let (mut lines, mut previous) = (Vec::new(), "");
+            for row in section {
+                lines.extend(self.find(row).map(|figure| {
+                    let is_first = std::mem::replace(&mut previous, row.workload) != row.workload;
+                    self.line(figure, row.label, is_first)
+                }));
             }
-            let Some(figure) = self.find(row) else { continue };
-            lines.extend(heading.take());
-            let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| cell.map(Cell::text).unwrap_or_default());
-            let medians = figure.medians().filter(|(_, kafka)| *kafka > 0.0 && self.is_fair(row.workload));
-            let ratio = medians.map(|(milena, kafka)| short(milena / kafka));
-            let (id, label, unit) = (row.workload, row.label, &figure.unit);
-            let otherwise = if figure.kafka.is_some() && !self.is_warm(id) { "not warm" } else { "" };
-            let ratio = ratio.as_deref().unwrap_or(otherwise);
-            let run = self.run_cell(self.runs.iter().take_while(|run| !run.workloads.contains(id)).count() + 1);
-            let metric = &figure.metric;
-            lines.push(format!("| {id} | {label} | {metric}, {unit} | {milena} | {kafka} | {ratio} |{run}"));
-            lines.extend(figure.floor_row(&run));
+            tables.push(table(section[0].label, ["Milena", "Kafka", "Milena / Kafka"], &lines));
         }
-
-        lines.push("\n## Where Kafka wins\n".to_owned());
-        let wins: Vec<_> = self.figures.iter().filter_map(Figure::win_of_kafka).collect();
-        if wins.is_empty() {
-            lines.push("Kafka has the better median in no figure of [the results](performance/run.json).".to_owned());
-        } else {
-            lines.push(
-                "Kafka has the better median in these figures of [the results](performance/run.json):\n".to_owned(),
-            );
-        }
-        lines.extend(wins);
-        lines.push("\n## The runs\n".to_owned());
-        lines.extend(self.runs.iter().enumerate().map(|(index, run)| describe(index + 1, &run.conditions)));
-        lines.join("\n") + "\n\n"
+        tables.concat()
     }
 
-    fn head(&self, names: &str, alignments: &str) -> String {
-        format!("{names}{}\n{alignments}{}", self.run_cell("run"), self.run_cell("--:"))
+    /// The cells of one figure. Only the first line of a workload has its name and its commit.
+    fn line(&self, figure: &Figure, label: &str, is_first: bool) -> Line {
+        let id = figure.workload.as_str();
+        let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| cell.map(Cell::text).unwrap_or_default());
+        let medians = figure.medians().filter(|(_, kafka)| *kafka > 0.0 && self.is_fair(id));
+        let otherwise = if figure.kafka.is_some() && !self.is_warm(id) { "not warm" } else { "" };
+        let ratio = medians.map_or_else(|| otherwise.to_owned(), |(milena, kafka)| short(milena / kafka));
+
+        let (workload, commit) = match (is_first, label) {
+            (false, _) => (label.to_owned(), String::new()),
+            (true, "") => (format!("`{}`", with_names(id)), self.commit_of(id)),
+            (true, _) => (format!("`{}`: {label}", with_names(id)), self.commit_of(id)),
+        };
+        [workload, metric_label(&figure.metric, &figure.unit), milena, kafka, ratio, commit]
     }
 
-    /// A table's last column names the run, if there are several.
-    fn run_cell(&self, text: impl Display) -> String {
-        if self.runs.len() > 1 { format!(" {text} |") } else { String::new() }
+    /// The table of the floors, with each broker's median as a multiple of the floor.
+    fn floors(&self) -> String {
+        let line = |figure: &Figure| {
+            let floor = figure.floor?;
+            let times = |cell: Option<Cell>| Some(short(cell?.median()? / floor.median()?));
+            let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| times(cell).unwrap_or_default());
+            let [workload, metric, .., commit] = self.line(figure, "", true);
+            Some([workload, metric, floor.text(), milena, kafka, commit])
+        };
+        let lines: Vec<_> = self.figures.iter().filter_map(line).collect();
+        table("Floors", ["[Floor](benchmark.md#floors)", "Milena / floor", "Kafka / floor"], &lines)
+    }
+
+    /// The runs, grouped by their machine and software.
+    fn list_of_runs(&self) -> String {
+        let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for run in &self.runs {
+            groups.entry(environment(&run.conditions)).or_default().push(describe(&run.conditions));
+        }
+        let groups: Vec<_> =
+            groups.iter().map(|(machine, runs)| format!("\n{machine}:\n\n{}", runs.concat())).collect();
+        format!("\n## The runs\n{}", groups.concat())
     }
 }
 
@@ -226,28 +255,6 @@ impl Figure {
     /// Those of Milena and Kafka, if both have one.
     fn medians(&self) -> Option<(f64, f64)> {
         Some((self.milena?.median()?, self.kafka?.median()?))
-    }
-
-    /// A row with the floor, and with each broker's median as a multiple of it.
-    fn floor_row(&self, run: &str) -> Option<String> {
-        let (floor, Self { workload, metric, unit, .. }) = (self.floor?, self);
-        let times = |cell: Option<Cell>| Some(short(cell?.median()? / floor.median()?));
-        let [milena, kafka] = [self.milena, self.kafka].map(|cell| times(cell).unwrap_or_default());
-        let label = format!("[floor](benchmark.md#floors): {} {unit}", floor.text());
-        Some(format!("| {workload} | {label} | {metric}, times the floor | {milena} | {kafka} |  |{run}"))
-    }
-
-    /// A line of the list, if Kafka is better.
-    fn win_of_kafka(&self) -> Option<String> {
-        let (milena, kafka) = (self.milena?, self.kafka?);
-        let is_win = match (milena.median(), kafka.median()?) {
-            _ if rows::is_neutral(&self.metric) => false,
-            (None, _) => true,
-            (Some(milena), kafka) if rows::is_more_better(&self.metric) => kafka > milena,
-            (Some(milena), kafka) => kafka < milena,
-        };
-        let Self { workload, metric, unit, .. } = self;
-        is_win.then(|| format!("* {workload}, {metric}, {unit}: Kafka {}, Milena {}", kafka.text(), milena.text()))
     }
 }
 
@@ -278,20 +285,47 @@ impl Cell {
     }
 }
 
-/// A line about the commit, the machine and the Kafka of a run, and about the readings that it lacks.
-fn describe(number: usize, run: &Value) -> String {
-    let [command, commit, date, processor, kernel, librdkafka] =
-        ["command", "commit", "date", "processor", "kernel", "librdkafka"].map(|key| text(&run[key]));
+/// A table in Markdown, or nothing if it has no lines. Empty columns are left out. If all lines have the same commit,
+/// a sentence replaces that column.
+fn table(heading: &str, [first, second, third]: [&str; 3], lines: &[Line]) -> String {
+    let Some([.., commit]) = lines.first() else { return String::new() };
+    let has_one_commit = lines.iter().all(|[.., other]| other.is_empty() || other == commit);
+    let columns: Vec<_> = (0..if has_one_commit { 5 } else { 6 })
+        .filter(|column| lines.iter().any(|line| !line[*column].is_empty()))
+        .collect();
+    let join = |cells: [&str; 6], separator: &str| {
+        columns.iter().map(|column| cells[*column]).collect::<Vec<_>>().join(separator)
+    };
+
+    let mut output = vec![format!("\n### {heading}\n")];
+    if has_one_commit {
+        output.push(format!("Measured at commit `{commit}`.\n"));
+    }
+    output.push(format!("| {} |", join(["Workload", "Metric", first, second, third, "Commit"], " | ")));
+    output.push(format!("|{}|", join(["---", "---", "--:", "--:", "--:", "---"], "|")));
+    output.extend(lines.iter().map(|line| format!("| {} |", join(line.each_ref().map(String::as_str), " | "))));
+    output.join("\n") + "\n"
+}
+
+/// The machine and the software of a run.
+fn environment(run: &Value) -> String {
+    let [processor, kernel, librdkafka] = ["processor", "kernel", "librdkafka"].map(|key| text(&run[key]));
     let kilobytes: f64 = text(&run["memory"]).trim_end_matches(" kB").parse().unwrap_or(0.0);
     let (cores, gigabytes, kernel) =
         (&run["cores"], kilobytes / 1024.0 / 1024.0, kernel.split('-').next().unwrap_or(""));
-    let machine = format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, librdkafka {librdkafka}");
     let kafka =
         run["kafka"].as_str().map(|it| format!(", {}, Apache Kafka {it}", text(&run["java"]))).unwrap_or_default();
-    let [dropped, failed] = ["dropped_rounds", "failures"].map(|key| run[key].as_array().map_or(0, Vec::len));
-    format!(
-        "{number}. `{command}` at commit `{commit}`, {date}: {machine}{kafka}. Dropped rounds: {dropped}. Failed workloads: {failed}."
-    )
+    format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, librdkafka {librdkafka}{kafka}")
+}
+
+/// A list item with the commit and the command of a run, and the number of its dropped rounds and failures, if any.
+fn describe(run: &Value) -> String {
+    let [command, commit, date] = ["command", "commit", "date"].map(|key| text(&run[key]));
+    let problems = [("dropped_rounds", "Dropped rounds"), ("failures", "Failed workloads")].map(|(key, label)| {
+        let list = run[key].as_array().filter(|list| !list.is_empty());
+        list.map(|list| format!(" {label}: {}.", list.len())).unwrap_or_default()
+    });
+    format!("* `{commit}`, {date}: `{}`.{}\n", with_names(&command), problems.concat())
 }
 
 fn text(value: &Value) -> String {
@@ -319,7 +353,7 @@ mod tests {
             let row = |metric, kafka: &Value| json!({ "workload": "W1", "metric": metric, "unit": "s/GB", "milena": cell, "kafka_warm": kafka });
             let mut results = Results::default();
             results.add(&json!({ "conditions": {}, "results": [row("broker CPU", &cell), row("JIT compilers", compilers)] })).unwrap();
-            [results.markdown().contains("| 1.00 |"), chart::svg(&CHARTS[0], &results).contains("large batches")]
+            [results.tables(MAIN_ROWS).contains("| 1.00 |"), chart::svg(&CHARTS[0], &results).contains("large batches")]
         };
         assert_eq!(is_compared(&json!({ "median": 3.0, "min": 3.0, "max": 3.0 })), [true; 2]);
         assert_eq!(is_compared(&json!({ "median": 30.0, "min": 30.0, "max": 30.0 })), [false; 2]);
@@ -330,11 +364,12 @@ mod tests {
         json!({ "median": value, "min": value, "max": value })
     }
 
-    /// The results of one run, after their way through `run.json`.
+    /// The reference tables of one run, after it was saved in the format of `run.json` and loaded again.
     fn page_of(rows: &[Value], warm_ups: &[Value]) -> String {
         let mut results = Results::default();
         results.add(&json!({ "conditions": {}, "results": rows, "warm_ups": warm_ups })).unwrap();
-        serde_json::from_str::<Results>(&results.json().unwrap()).unwrap().markdown()
+        let results: Results = serde_json::from_str(&results.json().unwrap()).unwrap();
+        [results.tables(REFERENCE_ROWS), results.floors()].concat()
     }
 
     #[test]
@@ -346,7 +381,7 @@ mod tests {
             page_of(&rows, &[json!({ "workload": "W90", "unit": "x", "figures": figures, "compilers_percent": [0] })])
         };
         assert!(page([5.0; 4], cell(1.0)).contains("| 2.00 | 4.00 | 0.500 |"));
-        assert!(page([5.0; 4], json!({ "overloaded": true })).contains("| 2.00 | 4.00 |  |"));
+        assert!(page([5.0; 4], json!({ "overloaded": true })).contains("| 2.00 | 4.00 |\n"));
 
         let cold = page([8.0, 7.0, 6.0, 5.0], cell(1.0));
         assert!(cold.contains("| 2.00 | 4.00 | not warm |"));
@@ -355,14 +390,41 @@ mod tests {
     #[test]
     fn a_floor_has_a_row_with_the_multiples_of_both_brokers() {
         let row = json!({ "workload": "W6", "metric": "broker CPU", "unit": "s/GB", "milena": cell(3.0), "kafka_warm": cell(4.0), "floor": cell(2.0) });
-        assert!(page_of(&[row], &[]).contains(": 2.00 s/GB | broker CPU, times the floor | 1.50 | 2.00 |"));
+        assert!(page_of(&[row], &[]).contains("| `cached-read` | broker CPU, s/GB | 2.00 | 1.50 | 2.00 |"));
+    }
+
+    fn rows_of_both_pages() -> impl Iterator<Item = &'static Row> {
+        MAIN_ROWS.iter().chain(REFERENCE_ROWS).filter(|row| !row.workload.is_empty())
+    }
+
+    #[test]
+    fn no_figure_is_in_two_tables() {
+        let mut seen = BTreeSet::new();
+        for row in rows_of_both_pages() {
+            assert!(seen.insert((row.workload, row.metric)), "{} {:?}", row.workload, row.metric);
+        }
+    }
+
+    #[test]
+    fn each_figure_names_its_commit() {
+        let tables = |commits: [&str; 2]| {
+            let mut results = Results::default();
+            for (id, commit) in ["W1", "W43"].into_iter().zip(commits) {
+                let row = json!({ "workload": id, "metric": "broker CPU", "unit": "s/GB", "milena": cell(1.0) });
+                results.add(&json!({ "conditions": { "commit": commit }, "results": [row] })).unwrap();
+            }
+            results.tables(MAIN_ROWS)
+        };
+        assert!(tables(["abc", "abc"]).contains("Measured at commit `abc`.\n\n| Workload | Metric | Milena |\n"));
+        let mixed = tables(["abc", "def"]);
+        assert!(mixed.contains("| 1.00 | abc |\n| `cold-read`") && mixed.ends_with("| 1.00 | def |\n"), "{mixed}");
     }
 
     #[test]
     fn one_set_has_the_workloads_of_all_rows() {
         let only = ["whole-page".to_owned()];
         let named = crate::bench::named(&only).unwrap();
-        for row in TABLE.iter().filter(|row| !row.workload.is_empty()) {
+        for row in rows_of_both_pages() {
             let with_sizes = growth::ALL.iter().map(|(id, ..)| *id).find(|id| row.workload.starts_with(id));
             assert!(named.contains(&with_sizes.unwrap_or(row.workload.trim_end_matches("/low"))), "{}", row.workload);
         }
@@ -382,7 +444,34 @@ mod tests {
     fn the_page_counts_dropped_rounds_and_failures() {
         let mut results = Results::default();
         results.add(&json!({ "conditions": {}, "results": [], "dropped_rounds": [0, 3], "failures": ["W1"] })).unwrap();
-        assert!(results.markdown().contains("Dropped rounds: 2. Failed workloads: 1."));
+        assert!(results.list_of_runs().contains("Dropped rounds: 2. Failed workloads: 1."));
+    }
+
+    /// Whether Kafka has the better median, or only Milena is overloaded.
+    fn kafka_wins(figure: &Figure) -> bool {
+        let more_is_better =
+            ["throughput", "requests", "records", "transactions", "highest rate", "read from the device"];
+        // These metrics describe the machine, or only explain other metrics.
+        let of_the_machine = ["a bare fdatasync", "the device alone", "not in the page cache"];
+        let explanations = ["client CPU", "CPU in overload", "outside the kernel", "syncs"];
+
+        let metric = figure.metric.as_str();
+        let (Some(milena), Some(kafka)) = (figure.milena, figure.kafka.and_then(Cell::median)) else { return false };
+        let is_better = |milena: f64| if more_is_better.contains(&metric) { kafka > milena } else { kafka < milena };
+        !of_the_machine.contains(&metric) && !explanations.contains(&metric) && milena.median().is_none_or(is_better)
+    }
+
+    /// That section is written by hand, so a new run can make it wrong.
+    #[test]
+    fn the_page_names_exactly_the_workloads_in_which_kafka_wins() {
+        let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
+        let (page, results) = (read(PAGE), serde_json::from_str::<Results>(&read(COPY)).unwrap());
+        let section = page.split("\n## ").find(|section| section.starts_with("Where Kafka wins")).unwrap();
+
+        let name = |figure: &Figure| format!("`{}`", with_names(&figure.workload));
+        let listed: BTreeSet<_> = results.figures.iter().map(name).filter(|it| section.contains(it.as_str())).collect();
+        let wins: BTreeSet<_> = results.figures.iter().filter(|figure| kafka_wins(figure)).map(name).collect();
+        assert_eq!(listed, wins, "update \"Where Kafka wins\" in {PAGE}");
     }
 
     #[test]
@@ -393,7 +482,7 @@ mod tests {
             let row = json!({ "workload": "W1", "metric": metric, "unit": "x", "milena": milena, "kafka_warm": kafka });
             let mut results = Results::default();
             results.add(&json!({ "conditions": {}, "results": [row] })).unwrap();
-            results.markdown().contains(&format!("* W1, {metric}"))
+            kafka_wins(&results.figures[0])
         };
         assert!(wins("broker CPU", Some(2.0), Some(1.0)) && !wins("broker CPU", Some(1.0), Some(2.0)));
         assert!(wins("throughput", Some(1.0), Some(2.0)) && !wins("throughput", Some(2.0), Some(1.0)));
