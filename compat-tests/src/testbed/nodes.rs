@@ -305,24 +305,35 @@ impl<'a> Nodes<'a> {
     }
 
     /// Waits until every node sees every partition of these topics led, and all its replicas in sync.
+    /// The timeout starts again whenever fewer partitions are left, because a broker rebuilds its logs one after the other.
     pub(crate) fn until_whole(&self, topics: &[&str]) -> Outcome {
-        until("all replicas are in sync", || {
-            for id in ids() {
-                for topic in topics {
-                    let partitions = self.partitions(id, topic)?;
-                    let is_whole = |row: &MetadataResponsePartition| {
-                        row.leader_id.0 > 0 && row.isr_nodes.len() == NODES && row.replica_nodes.len() == NODES
-                    };
-                    if let Some(row) = partitions.iter().find(|row| !is_whole(row)) {
-                        return Err(format!("node {id} sees {topic} as {row:?}").into());
-                    }
-                    if partitions.is_empty() {
-                        return Err(format!("node {id} does not know {topic}").into());
-                    }
+        let mut fewest = usize::MAX;
+        while fewest > 0 {
+            fewest = until("all replicas are in sync", || match self.out_of_sync(topics)? {
+                left if left.len() < fewest => Ok(left.len()),
+                left => Err(left[0].clone().into()),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Describes each partition that a node sees without a leader, or with a replica out of sync.
+    fn out_of_sync(&self, topics: &[&str]) -> Outcome<Vec<String>> {
+        let is_whole = |row: &MetadataResponsePartition| {
+            row.leader_id.0 > 0 && row.isr_nodes.len() == NODES && row.replica_nodes.len() == NODES
+        };
+        let mut found = Vec::new();
+        for id in ids() {
+            for topic in topics {
+                let partitions = self.partitions(id, topic)?;
+                if partitions.is_empty() {
+                    return Err(format!("node {id} does not know {topic}").into());
                 }
+                let behind = partitions.iter().filter(|row| !is_whole(row));
+                found.extend(behind.map(|row| format!("node {id} sees {topic} as {row:?}")));
             }
-            Ok(())
-        })
+        }
+        Ok(found)
     }
 
     /// If there is a store, waits until the first records of a topic have left the disks. Later ones stay, to be compared.
