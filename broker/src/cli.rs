@@ -232,8 +232,8 @@ pub fn run(
             let (sources, ports) = config.sources(environment);
             let lacks_console = || given(&sources).is_ok_and(|keys| !keys.contains_key("console.listener"));
             let is_closed_by_key = sources.file.is_none() && ports == Defaults::Closed && lacks_console();
-            let note = "The console is disabled, because a config key is set. To enable it, set \
-                console.listener=http://127.0.0.1:9480";
+            let note = "The console is disabled, because a config key is set: it starts by default only on a broker \
+                with no configuration. To enable it, set console.listener=http://127.0.0.1:9480";
             let notes = is_closed_by_key.then(|| note.to_owned()).into_iter().collect();
             serve::run(&sources, &place, serve::Extras { notes, ports, ..serve::Extras::default() })
         }

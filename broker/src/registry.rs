@@ -92,7 +92,9 @@ impl RegistryPort {
         let Self { mut address, tls, entry, compatibility } = self;
         let bound = Bound::new(&address.host, address.port, tls)?;
         if policy::is_loopback(&address.host) && !bound.address().ip().is_loopback() {
-            return Err(io::Error::other("its host does not resolve to a loopback address"));
+            return Err(io::Error::other(
+                "the host of schema.registry.listener does not resolve to a loopback address",
+            ));
         }
         address.port = bound.address().port();
         *node.schema_registry.lock() = Some(SchemaRegistry::default());

@@ -136,10 +136,10 @@ fn replicate_internal_topics(setup: &mut Setup) {
     if may_have_others && setup.file.is_none() && setup.key(OFFSETS_FACTOR).is_none() {
         // Bitnami's image has a file with the factor 1.
         let replicas = if setup.is_for_bitnami() {
-            "one replica by default: with several brokers"
+            "one replica by default. If the cluster has several brokers"
         } else {
             setup.extras.fitted_keys = FittedKeys::except(|key| setup.key(key).is_some());
-            "one replica per broker that is running when they are created, at most 3: to choose the replication factor"
+            "one replica per broker that is running when they are created, at most 3. To choose the replication factor"
         };
         setup.extras.warnings.push(format!(
             "the offsets topic and the transaction state topic get {replicas}, set \

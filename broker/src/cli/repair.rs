@@ -64,12 +64,13 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     repair.losses().for_each(|loss| say(&describe(loss)));
     for producer_id in repair.undecided_producers() {
         say(&format!(
-            "The transaction of producer {producer_id} stays open, and its marker may be lost. After the broker has \
-             started, run kafka-transactions.sh find-hanging."
+            "The transaction of producer {producer_id} stays open, and its commit or abort marker may be lost. After \
+             the broker has started, run kafka-transactions.sh find-hanging."
         ));
     }
     if !arguments.yes {
-        say("Nothing was changed. If another replica is in sync, copy that replica: it has the lost records.");
+        say("Nothing was changed. If another replica is in sync, copy that replica instead of repairing this one: it \
+            still has the lost records.");
         say("Otherwise add --yes to remove the corrupt bytes and keep all other records.");
         return Ok(());
     }

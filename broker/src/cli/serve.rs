@@ -194,9 +194,9 @@ fn note_addresses_as_reached(config: &ServerConfig) {
     if let Some(first) = names.first() {
         tracing::info!(
             target: "kafka.server.KafkaConfig",
-            "the broker advertises to each client of {names} the local address of its connection; that address is \
-             wrong behind a published container port or a NAT: set advertised.listeners={first}://<host that clients \
-             use>:<port>",
+            "the listeners {names} have no advertised address, so the broker advertises the local address on which \
+             each client's connection arrives. Behind a published container port or a NAT, clients cannot reach that \
+             address: set advertised.listeners={first}://<host that clients use>:<port>",
             names = names.join(", "),
         );
     }

@@ -26,9 +26,9 @@ pub(super) fn start(arguments: &Arguments) -> ExitCode {
 
     match LocalRosters::of_user().start(port, value("dataDir").map(Path::new)) {
         Ok(folder) => say(&format!(
-            "No ZooKeeper is started: Milena stores its own metadata. New brokers that this user starts with \
-             zookeeper.connect=localhost:{port} find each other through {}. Brokers on other machines need a real \
-             ZooKeeper, or controller.quorum.voters.",
+            "No ZooKeeper is started: Milena stores its own metadata. New brokers that the same user starts with \
+             zookeeper.connect=localhost:{port} find each other through files in {}. Brokers on other machines need a \
+             real ZooKeeper, or controller.quorum.voters.",
             folder.display()
         )),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -37,8 +37,8 @@ pub(super) fn start(arguments: &Arguments) -> ExitCode {
         // A single broker in a read-only container needs no roster.
         Err(error) => say(&format!(
             "No ZooKeeper is started, and the local roster (the file in which new brokers find each other) cannot be \
-             written: {error}. A single broker needs neither. For several brokers, set TMPDIR to a writable \
-             directory, for this script and for the brokers."
+             written: {error}. A single broker works without ZooKeeper and without that file. For several brokers, set \
+             TMPDIR to a writable directory, for this script and for the brokers."
         )),
     }
     ExitCode::SUCCESS

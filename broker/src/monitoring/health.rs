@@ -74,7 +74,11 @@ impl Voters {
     /// Checks that a majority is alive without this node.
     pub(super) fn can_spare(&self, node_id: i32) -> Result<(), String> {
         let left = self.alive.iter().filter(|id| **id != node_id).count();
-        if left * 2 > self.count { Ok(()) } else { Err(format!("only {left} of {} voters would be left", self.count)) }
+        if left * 2 > self.count {
+            Ok(())
+        } else {
+            Err(format!("only {left} of {} voters would be left, which is not a majority", self.count))
+        }
     }
 }
 

@@ -67,7 +67,8 @@ pub(super) async fn is_in_sync(node: &Node) -> Result<(), String> {
     let brokers: Vec<(i32, bool)> = image.brokers.iter().map(|broker| (broker.id, broker.fenced)).collect();
     match lacking.get(&node.id) {
         Some(count) if !is_last_ready(node.id, &brokers, &lacking) => Err(format!(
-            "{count} partitions do not have this node in their ISR, and cannot lose another in-sync replica"
+            "{count} partitions do not have this node in their ISR yet, and would fall below min.insync.replicas if \
+             another replica stopped"
         )),
         _ => Ok(()),
     }

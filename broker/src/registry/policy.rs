@@ -47,8 +47,8 @@ impl Entry {
                  schema.registry.anonymous.access to read or write, or use a loopback address"
             }
             Some(_) if anonymous != Anonymous::None => {
-                "schema.registry.anonymous.access is only for a cluster without SASL, client certificates and an \
-                 authorizer"
+                "schema.registry.anonymous.access is only for a cluster without SASL, without client certificates and \
+                 without an authorizer"
             }
             Some(_) if !is_local && !address.secure => {
                 "passwords would cross the network unencrypted: use https in schema.registry.listener"

@@ -116,7 +116,8 @@ impl Store {
     pub(super) async fn answer(&self, call: &Call<'_>) -> Response {
         let Ok(_place) = self.waiting.try_acquire() else { return unavailable("too many requests are waiting") };
         let limit = if call.request.is_write() { WRITE_TIMEOUT } else { READ_TIMEOUT };
-        let mut obstacle = "it is still reading its topic, or earlier changes are waiting".to_owned();
+        let mut obstacle =
+            "the registry is still reading its topic, or earlier schema changes are still being written".to_owned();
         let settled = timeout(limit, Box::pin(self.settle(call, &mut obstacle))).await;
         settled.unwrap_or_else(|_| unavailable(&obstacle))
     }
@@ -137,7 +138,7 @@ impl Store {
                     continue;
                 }
                 Ok(Attempt::Unknown(reason)) => {
-                    *obstacle = format!("the change may or may not be stored: {reason}");
+                    *obstacle = format!("the requested change may or may not be stored: {reason}");
                     // A second decision could delete another version, for example the next `latest`.
                     if call.method == "DELETE" {
                         return unavailable(obstacle);
@@ -149,7 +150,8 @@ impl Store {
                 }
                 _ if is_in_doubt => {}
                 Ok(Attempt::Again) => {
-                    "the topic ends with records that are not committed, or other writers keep appending to it"
+                    "the registry's topic ends with records that are not committed, or other writers keep appending to \
+                     it"
                         .clone_into(obstacle);
                 }
                 Err(failure) => *obstacle = failure.message,
@@ -321,8 +323,12 @@ impl Store {
     fn unfitness(&self) -> Option<String> {
         let unreadable = self.state.borrow().unreadable;
         topic::unfitness(&self.node).or_else(|| {
-            (unreadable > 0)
-                .then(|| format!("{unreadable} batches of the topic cannot be read, and may contain schema ids"))
+            (unreadable > 0).then(|| {
+                format!(
+                    "{unreadable} batches of the topic cannot be read, and may contain schema ids that are already in \
+                     use"
+                )
+            })
         })
     }
 

@@ -35,7 +35,8 @@ impl Client {
 
         let mut mirrors = merge(answers);
         for (broker, error) in silent {
-            let message = format!("Broker {broker} does not report its partitions and groups: {error}");
+            let message =
+                format!("Broker {broker} does not report the mirror state of its partitions and groups: {error}");
             for mirror in &mut mirrors {
                 mirror.troubles.push(Trouble { topic: None, group: None, message: message.clone() });
                 mirror.group_list = Some(Comparison::NotSeen(message.clone()));

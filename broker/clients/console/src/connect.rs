@@ -136,10 +136,13 @@ impl Connect {
 
     /// Returns the connector with only its secrets hidden, or the reason why these are unknown.
     pub(crate) async fn reveal(&self, Connector { name, answer, .. }: &Connector) -> Result<Connector, &'static str> {
-        const NO_TYPES: &str = "The worker does not report which config keys are passwords.";
+        const NO_TYPES: &str = "The Kafka Connect worker does not report which config keys are passwords.";
         let config = Config::new(&answer["info"]["config"], None);
         if config.names_provider() {
-            return Err("The connector uses a config provider, so the console cannot identify all secrets.");
+            return Err(
+                "The connector uses a config provider, so the console cannot identify all secrets in its config and \
+                 errors.",
+            );
         }
 
         let mut passwords = BTreeSet::new();

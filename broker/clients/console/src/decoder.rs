@@ -192,7 +192,7 @@ impl Decoder {
             Some(Some(Err(error))) if error.is_unknown_schema() => return (None, Basis::Mismatch(error.to_string())),
             Some(Some(Err(error))) => error.to_string(),
             Some(None) if self.budget.lookups(is_likely).is_none() => {
-                "the records use more schemas than the console can look up at once".to_owned()
+                "the records use more schemas than the console can look up in one request".to_owned()
             }
             Some(None) => {
                 if self.wanted.len() < WANTED_MAX || self.wanted.contains_key(&lookup) {

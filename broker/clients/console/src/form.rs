@@ -195,7 +195,7 @@ impl<'a> Form<'a> {
         let seen = self.visit.text("pinned").split_terminator(',').map(|it| it.parse().ok().filter(|it| *it >= 0));
         let seen = seen.collect::<Option<Vec<i64>>>().filter(|seen| seen.len() == numbers.len());
         let is_confirming = self.is_submitted() && self.has_same_values();
-        self.require("", !is_confirming || seen.is_some(), "Check the effect, and confirm again.");
+        self.require("", !is_confirming || seen.is_some(), "Check the effect of this change, and confirm again.");
 
         self.pinned = seen.filter(|_| is_confirming).unwrap_or_else(|| numbers.iter().map(|it| **it).collect());
         for (number, pinned) in numbers.into_iter().zip(&self.pinned) {

@@ -34,8 +34,8 @@ const SMALL_FORM_BYTES_MAX: usize = 256 * 1024;
 /// Maximum size of the link to which the browser returns after a login.
 const NEXT_BYTES_MAX: usize = 4096;
 const CREDENTIAL_BYTES_MAX: usize = 1024;
-const HOST_ACL: &str = "An ACL for a specific host applies to this user. Brokers see the console's address and not the \
-    browser's, so the console cannot enforce that ACL.";
+const HOST_ACL: &str = "An ACL for a specific host applies to this user, so the user cannot use the console. Brokers \
+    see the console's address and not the browser's, and the console therefore cannot enforce that ACL.";
 
 pub(crate) struct Gate {
     policy: Policy,

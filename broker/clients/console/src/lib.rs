@@ -96,7 +96,8 @@ pub fn check(keys: &Keys, protection: &Protection) -> Result<(), String> {
 pub fn start(keys: &Keys, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
     if has_credentials(&cluster.settings) {
         return Err(refusal(
-            "the console uses its users' credentials, so it must not have a password or certificate of its own",
+            "the console connects to the brokers with the credentials of each logged-in user, so it must not have a \
+             password or certificate of its own",
         ));
     }
     serve(keys, Entry::of(&cluster.protection, keys.oidc.is_some()).map_err(refusal)?, tls, cluster)

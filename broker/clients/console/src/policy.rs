@@ -55,8 +55,8 @@ impl Entry {
         let usable: Vec<&str> = MECHANISMS.into_iter().filter(is_enabled).collect();
         match protection {
             _ if has_oidc && !is_enabled(&"OAUTHBEARER") => {
-                Err("console.oidc.issuer needs a SASL listener with OAUTHBEARER in sasl.enabled.mechanisms; \
-                     console.listener.name chooses among several listeners"
+                Err("console.oidc.issuer needs a SASL listener with OAUTHBEARER in sasl.enabled.mechanisms; if the \
+                    broker has several listeners, select that one with console.listener.name"
                     .to_owned())
             }
             Protection::Open => Ok(Self::Open),
@@ -131,7 +131,8 @@ impl Policy {
                  console.anonymous.access to read or write, or use a loopback address without console.url"
             }
             Entry::Login(_) | Entry::Token(_) if anonymous_may_change.is_some() => {
-                "console.anonymous.access is only for a cluster without SASL, client certificates and an authorizer"
+                "console.anonymous.access is only for a cluster without SASL, without client certificates and without \
+                 an authorizer"
             }
             Entry::Login(_) if !is_local && !is_encrypted => {
                 "logins would cross the network unencrypted: use https in console.listener, set console.url to an \
@@ -141,7 +142,9 @@ impl Policy {
             Entry::Login(_) if keys.oidc.is_some() && !is_local && url.is_none() => {
                 "console.oidc.issuer needs console.url, because the provider sends the browser back to that address"
             }
-            Entry::Token(_) if !is_local => "a console with credentials of its own listens only on a loopback address",
+            Entry::Token(_) if !is_local => {
+                "a console with credentials of its own (from --command-config) may listen only on a loopback address"
+            }
             _ => {
                 let may_change = !keys.read_only && anonymous_may_change != Some(false);
                 return Ok(Self {

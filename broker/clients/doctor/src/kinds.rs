@@ -145,8 +145,8 @@ kinds! {
     TWO_CLUSTERS "two-clusters" Error {
         title: "The addresses lead to different clusters",
         consequence: "Clients see different topics and offsets from one connection to the next.",
-        cure: "Remove the other cluster's address from bootstrap.servers or advertised.listeners. If the nodes should \
-            form one cluster, compare their controller.quorum.* settings.",
+        cure: "Remove the other cluster's address from bootstrap.servers or advertised.listeners. If all these brokers \
+            should form one cluster, compare their controller.quorum.* settings.",
     }
 
     // The client's permissions
@@ -159,7 +159,8 @@ kinds! {
         title: "This client is not authorized to read or write the topic",
         consequence: "The client's requests fail with TOPIC_AUTHORIZATION_FAILED.",
         cure: "As an administrator, add the ACLs that the client needs. Also list the topic's ACLs, because a DENY \
-            overrides an ALLOW. The broker's mapping rules may give the client a different principal.",
+            overrides an ALLOW. Check the client's principal too, because the broker's principal mapping rules may \
+            change the name.",
     }
     TOPIC_NOT_READABLE "topic-not-readable" Warning {
         title: "This client is not authorized to read the topic",
@@ -174,8 +175,8 @@ kinds! {
     GROUP_DENIED "group-denied" Error {
         title: "This client is not authorized to use the group",
         consequence: "A consumer fails with GROUP_AUTHORIZATION_FAILED.",
-        cure: "As an administrator, allow Read on the group. A prefixed ACL for * matches only names that begin with \
-            an asterisk.",
+        cure: "As an administrator, allow Read on the group. To match all groups, use a literal ACL for *: a prefixed \
+            ACL for * matches only names that begin with an asterisk.",
     }
     TRANSACTIONAL_ID_DENIED "transactional-id-denied" Error {
         title: "This client is not authorized to use its transactional id",
@@ -185,8 +186,8 @@ kinds! {
     CLUSTER_DENIED "cluster-denied" Note {
         title: "This client is not authorized to describe the cluster",
         consequence: "Admin tools fail with CLUSTER_AUTHORIZATION_FAILED, and the doctor cannot check the cluster.",
-        cure: "For an admin tool, allow these operations as an administrator. For a producer or a consumer, run the \
-            doctor with --topic and --group.",
+        cure: "If the client is an admin tool, ask an administrator to allow the operations shown above. For a \
+            producer or a consumer, run the doctor with --topic and --group.",
     }
     AUTO_CREATION_OFF "auto-creation-off" Note {
         title: "The brokers do not create topics automatically",
@@ -207,20 +208,20 @@ kinds! {
     COORDINATOR_OFFLINE "coordinator-offline" Error {
         title: "The group has no coordinator, because its partition of __consumer_offsets has no leader",
         consequence: "The group's consumers cannot join or commit offsets, even if their topics have leaders.",
-        cure: "Start a broker that has a replica of that partition. Then give __consumer_offsets three replicas, if it \
-            has fewer.",
+        cure: "Start a broker that has a replica of the group's __consumer_offsets partition. Then give \
+            __consumer_offsets three replicas, if it has fewer.",
     }
     BATCHES_TOO_LARGE "batches-too-large" Warning {
         title: "The client may send larger batches than the topic accepts",
-        consequence: "These batches fail with MESSAGE_TOO_LARGE, even if each record is small.",
+        consequence: "Batches above the topic's limit fail with MESSAGE_TOO_LARGE, even if each record is small.",
         cure: "Lower the client's size limit, or raise the topic's max.message.bytes.",
     }
     ASSIGNOR_DIFFERS "assignor-differs" Warning {
         title: "The client is not configured with the assignor that the group uses",
         consequence: "The client fails with INCONSISTENT_GROUP_PROTOCOL, unless all members also support one of the \
             client's assignors.",
-        cure: "Add the group's assignor to partition.assignment.strategy, or stop all members before you start the \
-            new ones.",
+        cure: "Add the group's assignor to partition.assignment.strategy, or stop all members before you start members \
+            with the new assignor.",
     }
     SUBSCRIPTIONS_DIFFER "subscriptions-differ" Note {
         title: "The members of the group subscribe to different topics",
@@ -230,19 +231,21 @@ kinds! {
     MEMBERS_IDLE "members-idle" Note {
         title: "Some members of the group have no assigned partitions",
         consequence: "These members receive no records while the other members are running.",
-        cure: "If a listed client belongs to another application, change its group.id. To use more consumers, add \
-            partitions.",
+        cure: "If a client shown above belongs to another application, change its group.id. To give the idle members \
+            work, add partitions to the topic.",
     }
     GROUP_STARTS_AT_END "group-starts-at-end" Note {
         title: "The group will start at the end of the topic",
         consequence: "The group's consumers skip the records that are already in the topic.",
-        cure: "To read these records, set auto.offset.reset=earliest in the client, or reset the group's offsets.",
+        cure: "To read the topic's existing records, set auto.offset.reset=earliest in the client, or reset the \
+            group's offsets.",
     }
     OFFSETS_EXPIRE_FIRST "offsets-expire-first" Note {
         title: "Committed offsets expire sooner than the records of the topic",
         consequence: "A group that is inactive for longer than offsets.retention.minutes loses its offsets, and then \
             follows auto.offset.reset.",
-        cure: "If the group had committed offsets before, raise offsets.retention.minutes and restart the brokers.",
+        cure: "If the group had committed offsets before and has lost them, raise offsets.retention.minutes and \
+            restart the brokers.",
     }
     KEYS_REQUIRED "keys-required" Note {
         title: "The topic is compacted, and accepts only records with a key",
@@ -253,15 +256,15 @@ kinds! {
     // The cluster
     QUORUM_LOST "quorum-lost" Error {
         title: "The controllers have no working majority",
-        consequence: "Topics cannot be changed, and partitions cannot get new leaders. A broker whose followers are \
-            down rejects requests for committed offsets and end offsets, unless it runs Apache Kafka or has \
-            unconfirmed.leader.reads.enable=true.",
+        consequence: "Topics cannot be changed, and partitions cannot get new leaders. If a broker's followers are \
+            down too, the broker rejects requests for committed offsets and end offsets. This does not apply to Apache \
+            Kafka, or with unconfirmed.leader.reads.enable=true.",
         cure: "Start the controllers that are down. If they are running, check the network between them. If they \
             cannot be started again, follow docs/recovery.md.",
     }
     VOTER_DOWN "voter-down" Warning {
         title: "A controller has lost contact with the quorum leader",
-        consequence: "The quorum tolerates one failure fewer.",
+        consequence: "Until this controller is back, the quorum tolerates one controller failure fewer.",
         cure: "Start this controller. If it is running, read its log, and check the network path to its controller \
             port. If it has a new metadata disk and is listed as an observer, run milena metadata-quorum \
             remove-controller and then add-controller.",
@@ -286,48 +289,52 @@ kinds! {
     }
     LEADER_UNREACHABLE "leader-unreachable" Error {
         title: "A broker cannot connect to another broker",
-        consequence: "The first broker's replicas fall behind their leaders on the second broker.",
-        cure: "Correct the address that the second broker advertises for inter.broker.listener.name, or check the \
+        consequence: "Follower replicas cannot fetch from the leaders on the unreachable broker, and fall behind.",
+        cure: "Correct the address that the unreachable broker advertises for inter.broker.listener.name, or check the \
             network and the credentials between the two brokers.",
     }
     BROKER_DOWN "broker-down" Error {
         title: "A broker is down or fenced",
         consequence: "The broker leads no partitions and serves no clients.",
-        cure: "Start the broker with the same node.id and log dirs: with another id, it is a new broker. If it is \
-            running, read its log: its disk may be full, or it may be unable to reach the controllers.",
+        cure: "Start the broker with the same node.id and log dirs: with another id, the cluster treats it as a new \
+            broker. If the broker is already running, read its log: its disk may be full, or it may be unable to reach \
+            the controllers.",
     }
     READS_REFUSED "reads-refused" Error {
         title: "A broker rejects reads, because it cannot confirm that it is still the leader",
         consequence: "Consumers cannot get committed offsets or end offsets from this broker. They can still read from \
             the beginning, or from a given offset.",
         cure: "Start the nodes that are down, or repair the network. Do not restart this broker: it cannot start \
-            without a quorum. With unconfirmed.leader.reads.enable=true, brokers serve these reads in the next outage, \
-            as Apache Kafka does. An isolated broker then returns stale offsets, and consumers process records twice.",
+            without a quorum. With unconfirmed.leader.reads.enable=true, brokers keep returning offsets during the \
+            next outage, as Apache Kafka does. The risk is that an isolated broker returns stale offsets, and \
+            consumers process records twice.",
     }
     ELECTION_WAITING "election-waiting" Error {
         title: "Partitions have no leader, because the election waits for an offline replica",
         consequence: "These partitions are unavailable. The offline replica may have acknowledged records that no \
             running replica has.",
-        cure: "Start that broker with all its disks. If you cannot, run the command below. For every partition without \
-            a leader, it elects the running replica with the best log, and those records are lost. If the offline \
-            replica returns later, it quarantines them.",
+        cure: "Start the offline broker with all its disks. If you cannot, run the command below: for every partition \
+            without a leader, it elects the running replica with the best log. Records that only the offline replica \
+            has are then lost. If that replica returns later, it quarantines these records.",
     }
     LOG_DIR_MISSING "log-dir-missing" Error {
         title: "Partitions have no leader, and their log dir is missing on a broker",
-        consequence: "The missing disk may have the last copy of their records, so the partitions stay offline until \
-            it returns.",
+        consequence: "The partitions stay offline until the missing disk returns, because that disk may have the last \
+            copy of their records.",
         cure: "Stop the broker, mount the disk, and start the broker again. Only if the disk is permanently lost, \
             start all other replicas and run the command below. Records that no running replica has are then lost.",
     }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",
         consequence: "Clients cannot produce to or consume from these partitions.",
-        cure: "Start a broker that has a replica. If none of these brokers can be started, follow docs/recovery.md.",
+        cure: "Start a broker that has a replica of these partitions. If none of these brokers can be started, follow \
+            docs/recovery.md.",
     }
     PARTITIONS_UNDER_MIN_ISR "partitions-under-min-isr" Error {
         title: "Partitions have too few in-sync replicas",
         consequence: "Producers with acks=all fail with NOT_ENOUGH_REPLICAS.",
-        cure: "Start the brokers that are down. If they are running, check their disks and their network.",
+        cure: "Start the brokers that are down. If all brokers are running, check the disks and the network of those \
+            with out-of-sync replicas.",
     }
     PARTITIONS_UNDER_REPLICATED "partitions-under-replicated" Warning {
         title: "Partitions have replicas that are not in sync",
@@ -398,20 +405,20 @@ kinds! {
     DISK_FULL "disk-full" Error {
         title: "A disk is full",
         consequence: "Producers fail with KAFKA_STORAGE_ERROR, or will soon. Apache Kafka takes the log dir offline.",
-        cure: "Enlarge the disk, or remove files that are not the broker's. If topics fill the disk, you can lower \
-            their retention, which permanently deletes their oldest records. Never delete segment files.",
+        cure: "Enlarge the disk, or remove files that do not belong to the broker. If topics fill the disk, you can \
+            lower their retention, which permanently deletes their oldest records. Never delete segment files.",
     }
     DISK_NEARLY_FULL "disk-nearly-full" Warning {
         title: "A disk is nearly full",
         consequence: "Producers will fail when the disk is full.",
-        cure: "Enlarge the disk, or remove files that are not the broker's. If topics fill the disk, you can lower \
-            their retention, which permanently deletes their oldest records. Never delete segment files.",
+        cure: "Enlarge the disk, or remove files that do not belong to the broker. If topics fill the disk, you can \
+            lower their retention, which permanently deletes their oldest records. Never delete segment files.",
     }
     RECORDS_ASIDE "records-aside" Note {
         title: "A log dir has quarantined records",
-        consequence: "These records use disk space, and consumers cannot read them. There may be no other copy of \
-            them.",
-        cure: "Run milena storage aside on that broker to list, print or remove the quarantined records.",
+        consequence: "The quarantined records use disk space, and consumers cannot read them. There may be no other \
+            copy of them.",
+        cure: "On the broker shown above, run milena storage aside to list, print or remove the quarantined records.",
     }
     THROTTLE_FORGOTTEN "throttle-forgotten" Warning {
         title: "Replication is throttled, but no reassignment is running",
@@ -420,28 +427,29 @@ kinds! {
     }
     TRANSACTION_HANGING "transaction-hanging" Error {
         title: "A transaction is hanging: it is open in a partition, but no coordinator knows it",
-        consequence: "Consumers with isolation.level=read_committed stop at the transaction's first offset, and so \
-            does compaction.",
-        cure: "First run the doctor as a user with Describe on all transactional ids, because it cannot see other \
-            transactions. If the finding remains, abort the transaction.",
+        consequence: "Consumers with isolation.level=read_committed cannot read past the transaction's first offset. \
+            Log compaction also stops at that offset.",
+        cure: "First run the doctor as a user with Describe on all transactional ids, because a transaction that the \
+            user may not describe also looks hanging. If the finding remains, abort the transaction.",
     }
     OFFSETS_DELETED "offsets-deleted" Warning {
         title: "Records were deleted before a group had read them",
-        consequence: "The group has missed these records. Its consumers follow auto.offset.reset, and with latest they \
-            also skip the remaining records.",
+        consequence: "The group has missed the deleted records. Its consumers follow auto.offset.reset: if that is \
+            latest, they also skip the records that are still in the partition.",
         cure: "Stop the consumers and reset the offsets, or delete the group if it is unused. Raise the topic's \
             retention if the group often lags this much.",
     }
     OFFSETS_AHEAD "offsets-ahead" Warning {
         title: "A group's committed offset is beyond the end of a partition",
-        consequence: "The group's consumers get OFFSET_OUT_OF_RANGE. If the partition grows past the offset first, \
-            they skip records.",
+        consequence: "The group's consumers get OFFSET_OUT_OF_RANGE. If the partition grows past the committed offset \
+            before they fetch, they skip records instead.",
         cure: "Stop the consumers and reset the offsets. The topic was probably recreated, or has lost records.",
     }
     STATE_TOPIC_NOT_COMPACTED "state-topic-not-compacted" Warning {
         title: "Retention deletes records from a state topic of Schema Registry or Kafka Connect",
-        consequence: "These services refuse to start, or lose their schemas, connectors and offsets.",
-        cure: "If the topic belongs to such a service, set cleanup.policy=compact.",
+        consequence: "Schema Registry or Kafka Connect may refuse to start, or lose their schemas, connectors and \
+            offsets.",
+        cure: "If the topic belongs to Schema Registry or Kafka Connect, set cleanup.policy=compact.",
     }
     DEFAULT_PASSWORD "default-password" Warning {
         title: "A user has the default password of the Bitnami image",
@@ -461,15 +469,16 @@ kinds! {
     }
     CLIENTS_REFUSED "clients-refused" Note {
         title: "Brokers have rejected connections or requests",
-        consequence: "These clients could not connect, or their requests failed.",
+        consequence: "The clients shown above could not connect, or their requests failed.",
         cure: "Run the doctor on the client's machine. Pass the client's properties file with --command-config, and \
             its topic and group with --topic and --group.",
     }
     STORE_NOT_CONFIGURED "store-not-configured" Warning {
         title: "Remote storage is configured on only some brokers",
-        consequence: "The other brokers cannot upload segments or read records from remote storage.",
-        cure: "Set remote.log.storage.system.enable=true and the same rsm.config.* settings on these brokers, and \
-            restart them.",
+        consequence: "The brokers without this configuration cannot upload segments or read records from remote \
+            storage.",
+        cure: "Set remote.log.storage.system.enable=true and the same rsm.config.* settings on the brokers without \
+            remote storage, and restart them.",
     }
     STORE_DENIED "store-denied" Error {
         title: "Remote storage denies access to a broker",
@@ -482,8 +491,8 @@ kinds! {
         title: "The bucket or directory for remote storage is missing, or is the wrong one",
         consequence: "Records in remote storage cannot be read, and new segments fill the local disks.",
         cure: "Mount the directory, or correct the bucket, container or directory in rsm.config.* and restart the \
-            broker. If nothing has been uploaded yet, create the bucket. If the location is right and only the object \
-            named above is missing, create that object with any content.",
+            broker. If nothing has been uploaded yet, create the bucket. If the location is right and only the marker \
+            object named above is missing, create that object with any content.",
     }
     STORE_UNREACHABLE "store-unreachable" Error {
         title: "Remote storage does not respond",
@@ -505,22 +514,25 @@ kinds! {
     }
     DEAD_LETTER_TOPIC_MISSING "dead-letter-topic-missing" Error {
         title: "The dead-letter topic of a share group does not exist",
-        consequence: "Records that were rejected or reached the delivery limit are stuck. A partition stops delivering \
-            to the group once share.partition.max.record.locks offsets follow such a record.",
+        consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
+            topic. The group can read only share.partition.max.record.locks offsets past such a record; then delivery \
+            from that partition stops.",
         cure: "Create the topic, or correct errors.deadletterqueue.topic.name of the group. The broker keeps retrying.",
     }
     DEAD_LETTER_TOPIC_FORBIDDEN "dead-letter-topic-forbidden" Error {
         title: "A share group is not allowed to write to its dead-letter topic",
-        consequence: "Records that were rejected or reached the delivery limit are stuck. A partition stops delivering \
-            to the group once share.partition.max.record.locks offsets follow such a record.",
+        consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
+            topic. The group can read only share.partition.max.record.locks offsets past such a record; then delivery \
+            from that partition stops.",
         cure: "Check that the group is configured with the right topic. The topic's name must begin with \
             errors.deadletterqueue.topic.name.prefix, the topic needs errors.deadletterqueue.group.enable=true, and \
             the brokers' principal needs Write on the topic.",
     }
     DEAD_LETTER_TOPIC_UNWRITABLE "dead-letter-topic-unwritable" Error {
         title: "Writes to the dead-letter topic of a share group fail",
-        consequence: "Records that were rejected or reached the delivery limit are stuck. A partition stops delivering \
-            to the group once share.partition.max.record.locks offsets follow such a record.",
+        consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
+            topic. The group can read only share.partition.max.record.locks offsets past such a record; then delivery \
+            from that partition stops.",
         cure: "Correct the error shown above: start the topic's brokers, free disk space on them, or raise the topic's \
             max.message.bytes. A compacted topic rejects records without a key. The broker keeps retrying.",
     }

@@ -113,7 +113,10 @@ impl Options {
         if !self.yes && !terminal::ask("Continue?") {
             return Err(refusal("Nothing was changed. Add --yes to skip the confirmation."));
         }
-        say("If this command is interrupted, run it again: it continues, and removes the throttle.");
+        say(
+            "If this command is interrupted, run it again: it continues the replica moves, and removes the throttle at \
+             the end.",
+        );
         Ok(true)
     }
 }

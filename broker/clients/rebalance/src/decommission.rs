@@ -49,7 +49,8 @@ pub async fn plan_decommission(client: &mut Client, id: i32, keep_free_percent: 
     let (layout, state) = (&survey.layout, survey.layout.broker(id).map(|broker| broker.state));
     if survey.has_hidden_topics {
         return Err(refusal(format!(
-            "This user is not authorized to describe every topic, so replicas could remain on broker {id}."
+            "This user is not authorized to describe every topic, so replicas could remain on broker {id} unnoticed. \
+             Run the command as a user with Describe on all topics."
         )));
     }
 
@@ -203,8 +204,8 @@ fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
     let target = planner::empty(layout, id).map_err(|name| {
         let bytes = size(layout.on(id).map(|partition| partition.bytes).sum());
         refusal(format!(
-            "Too little disk space would remain: broker {id} has {bytes}, and {name} fits on no other broker. Add a \
-             broker or a disk, or lower --keep-free."
+            "Too little disk space would remain: broker {id} has {bytes} of data, and partition {name} fits on no \
+             other broker. Add a broker or a disk, or lower --keep-free."
         ))
     })?;
     let mut plan = Plan::new(layout, &target);

@@ -119,7 +119,9 @@ pub async fn execute(
     }
     let unelected = elect(client, plan).await?;
     if !unelected.is_empty() {
-        outcome.notes.push(format!("The preferred leader is not in sync for {}.", some(&unelected)));
+        outcome
+            .notes
+            .push(format!("The preferred leader is not in sync for {}, so it was not elected.", some(&unelected)));
     }
     Ok(outcome)
 }
@@ -136,7 +138,9 @@ async fn refuse_if_cancelled(client: &mut Client, mut ended: Ongoing) -> Result<
         });
         if Instant::now() >= give_up {
             let Some((name, _)) = ended.iter().find(|(name, it)| !has_any(name, &it.adding)) else { break };
-            return Err(refusal(format!("The move of {name} was cancelled. No further move is started.")));
+            return Err(refusal(format!(
+                "The move of {name} was cancelled by another client. This command starts no further moves."
+            )));
         } else if !ended.is_empty() {
             sleep(PAUSE_MIN).await;
         }

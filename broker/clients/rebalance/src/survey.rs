@@ -41,8 +41,8 @@ async fn attempt(
     let metadata = client.metadata(None).await?;
     if let Some(id) = brokers::without_listener(&metadata).first() {
         return Err(refusal(format!(
-            "Broker {id} is running, but does not have the listener of this address. Use a listener that all brokers \
-             have."
+            "Broker {id} is running, but does not have the listener that this command connects to. Use a listener that \
+             all brokers have."
         )));
     }
     let mut layout = layout_of(&metadata);

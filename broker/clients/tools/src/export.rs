@@ -49,7 +49,9 @@ impl Export {
         let logs = self.logs()?;
         let has_two_topics = logs.windows(2).any(|pair| pair[0].partition.topic != pair[1].partition.topic);
         if has_two_topics && matches!(self.destination, Destination::Topic { .. }) {
-            return Err(End::failed("The entries belong to several topics. Export one topic at a time."));
+            return Err(End::failed(
+                "The quarantined entries to export belong to several topics. Export one topic at a time.",
+            ));
         }
         if self.from_offset.is_some() && logs.len() > 1 {
             return Err(End::failed("--from-offset applies to one partition. Export one partition at a time."));
@@ -67,8 +69,8 @@ impl Export {
         }
         if counts.open > 0 {
             shell.say(format_args!(
-                "Skipped {} record(s) of transactions without a marker. Their producers may have committed them: add \
-                 --open-transactions to export them too.",
+                "Skipped {} record(s) of transactions without a marker (commit or abort). Their producers may have \
+                 committed them: add --open-transactions to export them too.",
                 counts.open
             ));
         }
@@ -87,7 +89,7 @@ impl Export {
                 if dirs.iter().any(|other| other.partition == log.partition) {
                     let name = log.partition;
                     return Err(End::failed(format!(
-                        "Two of the directories are logs of {name}. Export one at a time."
+                        "Two of the directories to export are logs of the same partition, {name}. Export one at a time."
                     )));
                 }
                 dirs.push(log);

@@ -39,7 +39,7 @@ pub(crate) fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
         let risk = if csv::is_formula(group) {
             "a spreadsheet would run the name as a formula"
         } else {
-            group.contains('\n').then_some("Kafka's own tool cannot read a line break")?
+            group.contains('\n').then_some("Kafka's own tool cannot read a line break in a group name")?
         };
         Some(format!("WARN The file contains the group {group:?}: {risk}"))
     })

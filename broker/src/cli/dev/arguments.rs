@@ -85,7 +85,7 @@ impl Arguments {
         let topic = provision::topic(entry).ok_or("expected NAME[:PARTITIONS[:REPLICAS[:POLICY]]]")?;
         validate_topic_name(&topic.name).map_err(|error| error.to_string())?;
         if i32::from(topic.replication_factor) > i32::from(self.nodes) {
-            return Err(format!("the replication factor needs --nodes {}", topic.replication_factor));
+            return Err(format!("the replication factor needs --nodes {} or more", topic.replication_factor));
         }
         Ok(topic.name.to_string())
     }

@@ -236,7 +236,7 @@ fn accounts(setup: &mut Setup, account: Account) -> Result<Vec<User>, String> {
     };
     let (names, passwords) = (items(of_names, default_name), items(of_passwords, DEFAULT_PASSWORD));
     if names.len() != passwords.len() {
-        return Err(format!("{of_passwords} must have one password for each of {of_names}"));
+        return Err(format!("{of_passwords} must have one password for each user in {of_names}"));
     }
     let warning =
         format!("{of_passwords} is not set, so the publicly known default password of bitnami's image is used");

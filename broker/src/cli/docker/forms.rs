@@ -65,7 +65,10 @@ fn check_leaves_no_data(setup: &Setup, name: &str, dirs: &str) -> Result<(), Str
     let earlier = log_dirs::places().into_iter().chain(setup.list("log.dirs"));
     for place in earlier.filter(|place| !dirs.split(',').any(|dir| dir.trim() == *place)) {
         if setup.find(&format!("{place}/{METADATA_DIRECTORY}"))?.is_some() {
-            return Err(format!("{place} contains this node's data, but {name} is {dirs}. {}", log_dirs::REMEDY));
+            return Err(format!(
+                "{place} contains this node's data, but {name} is set to {dirs}. {}",
+                log_dirs::REMEDY
+            ));
         }
     }
     Ok(())
@@ -132,14 +135,17 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
 
         let rest = name.strip_prefix(CFG).or(name.strip_prefix("KAFKA_")).unwrap_or(name);
         let (was_ignored, image, meant) = if setup.is_for_bitnami() {
-            (!name.starts_with(CFG) && !READ_IN_BOTH_FORMS.contains(&&**key), "bitnami's image ignores", CFG)
+            (!name.starts_with(CFG) && !READ_IN_BOTH_FORMS.contains(&&**key), "bitnami's image", CFG)
         } else {
-            (name.starts_with(CFG) && has_plain_form, "the images other than bitnami's ignore", "KAFKA_")
+            (name.starts_with(CFG) && has_plain_form, "the images other than bitnami's", "KAFKA_")
         };
         // The search for data decides about the log dirs.
         if was_ignored && key != "log.dirs" && !is_harmless(key, value) {
             let name = with(name, value);
-            return Err(format!("{name} sets {key} in a form that {image}. Remove it, or write {meant}{rest}"));
+            return Err(format!(
+                "{name} sets {key} in a form that is ignored by {image}. Remove the variable, or rename it to \
+                 {meant}{rest}"
+            ));
         }
     }
     Ok(())

@@ -42,7 +42,7 @@ pub(super) fn choose(setup: &mut Setup) -> Result<(), String> {
             setup
                 .extras
                 .warnings
-                .push(format!("Using the log dir {dir} instead of {named}, because it contains this node's data"));
+                .push(format!("Using the log dir {dir} instead of {named}, because {dir} contains this node's data"));
         }
         setup.set("log.dirs", &dir);
     }

@@ -98,8 +98,9 @@ impl User {
         }
         Ok((owner != id && owner != 0).then(|| {
             format!(
-                "{shown} contains data of user {owner}, and new files will belong to user {id}. To let Kafka write to \
-                 them after milena storage release, set {remedy}"
+                "{shown} contains data of user {owner}, and new files will belong to user {id}. If you later roll back \
+                 to Apache Kafka (milena storage release), it may be unable to write to those files. To avoid that, \
+                 set {remedy}"
             )
         }))
     }

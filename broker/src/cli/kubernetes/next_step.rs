@@ -81,7 +81,9 @@ fn may_stop(pod: &Pod, pods: &[Pod], clusters: &[Cluster]) -> Result<(), String>
             && !matches!(other.state, State::Troubled(_) | State::Serving)
             && clusters.iter().any(|cluster| cluster.unfenced.contains(&other.id))
     };
-    pods.iter().find(is_in_doubt).map_or(Ok(()), |other| Err(format!("{} still counts as in sync", other.name)))
+    pods.iter()
+        .find(is_in_doubt)
+        .map_or(Ok(()), |other| Err(format!("{} still counts as in sync, although it is not serving", other.name)))
 }
 
 #[cfg(test)]

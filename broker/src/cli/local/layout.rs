@@ -72,7 +72,8 @@ impl Layout {
         if let Some(known) = known.filter(|known| *known > self.nodes || (*known < self.nodes && !self.may_grow)) {
             let dir = dir.display();
             return Err(io::Error::other(format!(
-                "the number of nodes in {dir} is {known}. Use that number, or choose another --dir"
+                "a cluster already exists, and the number of nodes in {dir} is {known}. Use that number of nodes, or \
+                 choose another --dir"
             )));
         }
 

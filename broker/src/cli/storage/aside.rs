@@ -82,7 +82,8 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
             say(&format!("{:>14} bytes  {}", found.bytes, found.path.display()));
             if let Some(offset) = found.own_from {
                 say(&format!(
-                    "{:22}An export starts at offset {offset}: the other cluster has copied the earlier records.",
+                    "{:22}An export starts at offset {offset}, because the earlier records were mirrored to the other \
+                     cluster.",
                     ""
                 ));
             }
@@ -93,7 +94,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
         say(if all.is_empty() {
             "No quarantined records."
         } else {
-            "View an entry with --print PATH, save it with --export PATH, and remove it with --remove PATH."
+            "View a quarantined entry with --print PATH, save it with --export PATH, and remove it with --remove PATH."
         });
     }
 

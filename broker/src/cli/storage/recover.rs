@@ -59,7 +59,7 @@ fn join(arguments: &Arguments, node: &StoppedNode) -> Outcome {
     let id = node.controller.node_id;
     say(&format!(
         "Node {id} keeps its partitions and fetches the metadata from the running controllers. Its replicas then \
-         follow their leaders: records that only this node has may be removed. Replicas that the new metadata does \
+         follow their leaders, and may truncate records that only this node has. Replicas that the new metadata does \
          not assign to this node are kept as -stray directories."
     ));
     if !arguments.yes {
@@ -76,23 +76,29 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
     let id = node.controller.node_id;
     if !node.controller.is_controller {
         return Err(format!(
-            "Node {id} is not a controller. Recover a controller and then use --join here. If no controller has \
-             survived, give this node the controller role first."
+            "Node {id} is not a controller, so it cannot create a new quorum. Run \"milena storage recover\" on a \
+             surviving controller first, and then run it with --join on this node. If no controller has survived, add \
+             controller to this node's process.roles and run this command again."
         )
         .into());
     }
     let recovery = node.metadata_log()?;
     let mut gone = recovery.voters();
     if let Some(unknown) = arguments.keep.iter().find(|kept| !gone.contains(kept)) {
-        return Err(format!("Node {unknown} is not among the voters {}. Brokers need no --keep.", list(&gone)).into());
+        return Err(format!(
+            "Node {unknown} is not among the voters {}. List only controllers in --keep, not brokers.",
+            list(&gone)
+        )
+        .into());
     }
     gone.retain(|voter| *voter != id && !arguments.keep.contains(voter));
 
     let answering = recovery.answering(env).await?;
     if !answering.is_empty() {
         return Err(format!(
-            "Other controllers are running: {}. If they form a majority with node {id}, start this node, and nothing \
-             is lost. Otherwise stop them, and list them in --keep.",
+            "Other controllers are running: {}. If they form a majority with node {id}, no recovery is needed: start \
+             this node, and nothing is lost. Otherwise stop those controllers, and run this command again with their \
+             ids in --keep.",
             list(&answering)
         )
         .into());
@@ -101,8 +107,8 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
     let recovered = recover(recovery.image(), &gone, random_uuid());
     say(&describe(id, &gone, recovery.image().offset, &recovered).join("\n"));
     if !arguments.yes {
-        say("Nothing was changed. If one more disk can be restored, try that first: with a majority of the voters, \
-            nothing is lost.");
+        say("Nothing was changed. If the disk of another controller can be restored, try that first: once a majority \
+            of the voters is running again, nothing is lost.");
         say("To confirm that the other controllers are permanently lost, add --yes.");
         return Ok(());
     }
@@ -117,13 +123,13 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
 fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -> Vec<String> {
     let beginning = if gone.is_empty() {
         format!(
-            "Node {id} creates a new quorum, and no voter is declared lost. This is needed only after a restore from \
-             a backup."
+            "Node {id} creates a new quorum, and no voter is declared lost. A new quorum without lost voters is needed \
+             only after a restore from a backup."
         )
     } else {
         format!(
-            "Node {id} creates a new quorum without the nodes {}, and rejects their disks.\nNever start nodes on \
-             these disks again: together they would form a second cluster.",
+            "Node {id} creates a new quorum without the nodes {}, and rejects their disks.\nNever start nodes on these \
+             disks again: the old nodes could form a second cluster among themselves.",
             list(gone)
         )
     };
@@ -131,8 +137,8 @@ fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -
         beginning,
         format!("Metadata changes after offset {offset} are lost."),
         format!(
-            "{} partitions keep a replica that was in sync at that offset. Records that this replica did not receive \
-             are lost.",
+            "{} partitions keep a replica that was in sync according to the recovered metadata. Any records that the \
+             surviving replica had not received are lost.",
             recovered.in_sync.len()
         ),
     ];

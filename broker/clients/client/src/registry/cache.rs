@@ -43,7 +43,7 @@ impl Cache {
             return Some(Err(error.clone()));
         }
         if count >= FAILURES_PER_SUBJECT_MAX {
-            let message = "too many ids have no usable schema, so new ids are not looked up for a minute";
+            let message = "too many schema lookups have failed, so new schema ids are not looked up for a minute";
             return Some(Err(RegistryError::new(Some(404), message)));
         }
         self.outage.as_ref().filter(|(at, _)| now < *at + OUTAGE_TIME).map(|(_, error)| Err(error.clone()))

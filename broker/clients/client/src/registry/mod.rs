@@ -161,7 +161,7 @@ impl Registry {
             drop(turn);
             outcome
         });
-        done.await.unwrap_or_else(|_| Err(RegistryError::new(None, "the request to the registry was stopped")))
+        done.await.unwrap_or_else(|_| Err(RegistryError::new(None, "the request to the schema registry was cancelled")))
     }
 
     /// Runs a lookup, and caches its outcome. Blocks.
@@ -211,7 +211,9 @@ impl Registry {
         let json = if answer.is_empty() { Ok(Json::Null) } else { Json::from_bytes(answer) };
         match status {
             200..300 => json.map_err(|_| failure("the response is not JSON, so this may not be a schema registry")),
-            300..400 => Err(failure("the registry redirects, which is not followed; configure the final address")),
+            300..400 => Err(failure(
+                "the registry redirects to another URL, but redirects are not followed; configure that URL instead",
+            )),
             _ => {
                 let json = json.unwrap_or(Json::Null);
                 let message = match (json.get("message").and_then(Json::as_str), login) {

@@ -83,8 +83,8 @@ impl Provider {
         let bearer = if *sends_id_token { id.clone() } else { text("access_token") }.unwrap_or_default();
         let (user, expiry_ms) = user_and_expiry(&bearer, user_claim, now_ms()).map_err(|reason| {
             Failure::refused(format!(
-                "brokers cannot use the token: {reason}. They read the user from the claim {user_claim} ({USER_CLAIM}). \
-                 See also console.oidc.scope, console.oidc.token and console.oidc.parameters"
+                "brokers cannot use the token: {reason}. They read the user name from the claim {user_claim} \
+                 ({USER_CLAIM}). See also console.oidc.scope, console.oidc.token and console.oidc.parameters"
             ))
         })?;
         Ok(Tokens { bearer, user, expiry_ms, id, refresh: text("refresh_token") })

@@ -79,7 +79,7 @@ async fn change(visit: &Visit<'_>, owner: Owner<'_>, (kind, name): (&str, &str),
         @if let Some(new) = new { p { "New: " (value(&config.clone().with_value(Some(text(new))))) } }
         p.faint { (documentation(&config)) }
         @if can_delete {
-            p.notice.bad { "The broker permanently deletes the records that the new value does not retain." }
+            p.notice.bad { "The broker permanently deletes the records that the new setting no longer retains." }
         }
     });
     if can_delete || matches!(owner, Owner::Broker(_)) {

@@ -93,7 +93,10 @@ pub(super) async fn create_acl(visit: &Visit<'_>) -> Outcome {
     form.require("resource", !name.is_empty(), "Enter a name.");
     let pattern_type = pick(&mut form, "pattern", "Pattern", &PatternType::ALL[3..], PatternType::name);
     let host = form.required("host", "Host", "*");
-    form.hint("Any host other than * locks the principal out of the built-in console, unless it is a super user.");
+    form.hint(
+        "If you enter a host other than *, this principal can no longer use the built-in console, unless the principal \
+         is a super user.",
+    );
 
     let (principal, resource_name, host) = (principal.into(), name.into(), host.into());
     let acl = Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission };

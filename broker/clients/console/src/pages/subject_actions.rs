@@ -49,7 +49,7 @@ pub(super) async fn register(visit: &Visit<'_>) -> Outcome {
     let schema = form.area_with("schema", "Schema", &indented);
     form.require("schema", !schema.trim().is_empty(), "Enter a schema.");
     let lines = form.area_with("references", "References", &reference_lines(&latest));
-    form.hint("One on each line: the name in the schema, the subject, and the version");
+    form.hint("One reference on each line: the name used in the schema, the subject, and the version");
     let references: Option<Vec<Value>> = lines.lines().filter(|line| !line.trim().is_empty()).map(reference).collect();
     form.require("references", references.is_some(), "Enter a name, a subject and a version on each line.");
 

@@ -53,7 +53,14 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
             seen.add(&kinds::LOG_DIR_HANGING, format!("{log_dir} on broker {id}"), []);
         }
         if activity.refuses_reads {
-            seen.add(&kinds::READS_REFUSED, format!("broker {id} has rejected a read in the last five minutes"), []);
+            seen.add(
+                &kinds::READS_REFUSED,
+                format!(
+                    "broker {id} has rejected a read (such as OffsetFetch or ListOffsets) in the last five minutes, \
+                     because it could not confirm that it is still the leader"
+                ),
+                [],
+            );
         }
         for (topic, index) in &activity.without_log_dir {
             let options = format!("--election-type unclean --topic {} --partition {index}", word(topic));
@@ -64,7 +71,7 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
             if brokers.iter().flat_map(|it| &it.1.without_log_dir).any(|it| (&it.0, &it.1) == (topic, index)) {
                 continue;
             }
-            let evidence = format!("{topic}-{index} waits for broker {}", list(awaited));
+            let evidence = format!("the leader election of {topic}-{index} waits for broker {}", list(awaited));
             let command = tool("leader-election", "--election-type unclean --all-topic-partitions");
             seen.add(&kinds::ELECTION_WAITING, evidence, [command]);
         }

@@ -89,7 +89,7 @@ fn cause_of<'a>(
     auto_create: Option<&str>,
 ) -> Result<Option<Cause>, &'a Error> {
     if topic.starts_with("__") || enable.is_err_and(|error| error.is(INVALID_TOPIC)) {
-        return Ok(Some((Obstacle::WrongName, "its name is invalid or internal".to_owned())));
+        return Ok(Some((Obstacle::WrongName, "its name is invalid, or is reserved for internal topics".to_owned())));
     }
     if let Some(prefix) = prefix.map(str::trim).filter(|prefix| !topic.starts_with(*prefix)) {
         return Ok(Some((Obstacle::WrongName, format!("its name does not begin with {PREFIX}={prefix}"))));

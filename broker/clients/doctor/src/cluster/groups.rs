@@ -41,7 +41,7 @@ pub(super) async fn examine(
     for id in &application.groups {
         if let Some(home) = home_of(layout, id).filter(|home| !home.is_online) {
             let evidence = format!(
-                "group {id} is stored in {}, which has replicas on brokers {}",
+                "the state of group {id} is stored in {}, which has replicas on brokers {}",
                 home.name,
                 list(&home.replicas)
             );
@@ -111,7 +111,11 @@ fn judge_members(seen: &mut Observations, application: &Application, group: &Gro
 
     let own = application.text("partition.assignment.strategy").and_then(assignors);
     if let Some(own) = own.filter(|own| group.epochs.is_none() && !own.contains(&assignor.as_str())) {
-        seen.add(&kinds::ASSIGNOR_DIFFERS, format!("group {id} uses {assignor}, but the client has {}", list(own)), []);
+        seen.add(
+            &kinds::ASSIGNOR_DIFFERS,
+            format!("group {id} uses {assignor}, but the client has {} in partition.assignment.strategy", list(own)),
+            [],
+        );
     }
 
     let subscriptions: BTreeSet<BTreeSet<&String>> = members.iter().map(|it| it.topics.iter().collect()).collect();

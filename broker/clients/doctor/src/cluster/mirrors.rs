@@ -94,13 +94,14 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
         Some((progress.lag_ms?, progress.lag_records.filter(|records| *records > 0)?, partition.index))
     });
     if let Some((ms, records, index)) = lags.max().filter(|(ms, ..)| topic.is_copied() && *ms > LAG_MAX_MS) {
-        let evidence = format!("{place}: partition {index} is {} s and {records} offsets behind", ms / 1_000);
+        let evidence =
+            format!("{place}: partition {index} is {} s and {records} offsets behind the source cluster", ms / 1_000);
         seen.add(&kinds::MIRROR_BEHIND, evidence, command("--describe"));
     }
     if let Some(late) = topic.late_records().filter(|late| *late > 0) {
         seen.add(
             &kinds::MIRROR_LATE_RECORDS,
-            format!("{place}: the source has {late} more offsets"),
+            format!("{place}: the source has {late} more offsets than were copied before the cutover"),
             command("--describe"),
         );
     }

@@ -97,7 +97,10 @@ fn judge(seen: &mut Observations, kind: GroupKind, group: &str, committed: &Posi
             _ => continue,
         };
 
-        let evidence = format!("group {group} has committed offset {} in {partition}, which {bound}", position.offset);
+        let evidence = format!(
+            "group {group} has committed offset {} in {partition}, but the partition's log {bound}",
+            position.offset
+        );
         let (name, option) =
             if kind == GroupKind::Streams { ("streams-groups", "input-topic") } else { ("consumer-groups", "topic") };
         let scope = format!("--group {} --{option} {}:{}", word(group), word(&partition.topic), partition.partition);

@@ -213,14 +213,18 @@ async fn judge(client: &mut Client, seen: &mut Observations, group: &Committer, 
 
 fn evidence(Committer { id, state, .. }: &Committer, waiting: &Waiting, now: i64) -> String {
     let Waiting { partition, committed, end, owner, unread } = waiting;
-    let place = committed.map_or_else(
+    let offset_and_lag = committed.map_or_else(
         || format!("has no committed offset in {partition}"),
         |offset| format!("is at offset {offset} of {partition} with a lag of {}", end - offset),
     );
-    let owner = owner
+    let partition_owner = owner
         .as_ref()
         .map_or_else(|| format!("the group is {state}"), |(_, words)| format!("the partition is assigned to {words}"));
-    format!("group {id} {place}, and the next record is {} s old; {owner}", (now - unread.timestamp) / 1_000)
+    format!(
+        "group {id} {offset_and_lag} and makes no progress: its oldest unread record is {} s old, and \
+         {partition_owner}",
+        (now - unread.timestamp) / 1_000
+    )
 }
 
 /// One expulsion may be an accident.
@@ -229,10 +233,10 @@ fn judge_expulsions(seen: &mut Observations, brokers: &[(i32, Activity)]) {
         for GroupPast { group, expulsions, expelled_ms, expelled_client, .. } in &activity.groups {
             let age_ms = activity.now_ms.saturating_sub(*expelled_ms);
             if *expulsions > 1 && age_ms < RECENT_MS {
-                let last = format!("most recently {expelled_client} {} s ago", age_ms.max(0) / 1_000);
+                let last = format!("{expelled_client} {} s ago", age_ms.max(0) / 1_000);
                 seen.add(
                     &kinds::MEMBERS_EXPELLED,
-                    format!("group {group} has lost a member {expulsions} times, {last}"),
+                    format!("group {group} has lost a member {expulsions} times, most recently {last}"),
                     [],
                 );
             }

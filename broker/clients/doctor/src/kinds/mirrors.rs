@@ -5,13 +5,15 @@ use super::{Error, Kind, Note, Warning};
 kinds! {
     MIRROR_FAILED "mirror-failed" Error {
         title: "Mirroring of a topic has failed",
-        consequence: "No more records are copied. The topic keeps its records in this cluster, and rejects producers.",
-        cure: "If the cause is fixed, resume the topic. Otherwise run milena cluster-mirrors with --stop --force to \
-            keep the copy and make it writable, or with --recover to quarantine the copy and mirror the topic again.",
+        consequence: "No more records are copied. The mirrored topic in this cluster keeps its records, and rejects \
+            producers.",
+        cure: "If the cause is fixed, resume mirroring. Otherwise you have two choices: milena cluster-mirrors --stop \
+            --force keeps the copied records and makes the topic writable; --recover quarantines the copied records \
+            and mirrors the topic again.",
     }
     MIRROR_LATE_RECORDS "mirror-late-records" Error {
         title: "The source cluster received records after the cutover",
-        consequence: "Consumers of this cluster will never receive these records.",
+        consequence: "These late records are not mirrored, so consumers of this cluster will never receive them.",
         cure: "Find the producer that still writes to the source cluster, and point it at this cluster. Send the late \
             records again if you need them. This check stops when you delete the mirror.",
     }
@@ -23,34 +25,38 @@ kinds! {
     }
     MIRROR_LAG_UNKNOWN "mirror-lag-unknown" Warning {
         title: "The lag of a mirrored topic is unknown",
-        consequence: "The copy may be far behind the source cluster. A cutover waits until the lag is known.",
+        consequence: "The mirrored topic may be far behind the source cluster. A cutover waits until the lag is known.",
         cure: "Check that the partitions have leaders in both clusters, and that this cluster's brokers can reach the \
             source brokers. The lag of a new topic is unknown until the source responds. After a restart, the lag in \
-            seconds is unknown while the copy catches up.",
+            seconds is unknown while the mirrored topic catches up.",
     }
     MIRROR_BEHIND "mirror-behind" Warning {
         title: "A mirrored topic is more than a minute behind",
         consequence: "If the source cluster is lost, the records that are not copied yet are lost too. Mirroring fails \
             if retention deletes them at the source first.",
-        cure: "Wait if this is the initial copy. Otherwise raise mirror.replication.throttled.rate, \
-            mirror.num.replica.fetchers, or the quota of the mirror's user in the source cluster.",
+        cure: "If the topic is being copied for the first time, wait. Otherwise raise \
+            mirror.replication.throttled.rate, mirror.num.replica.fetchers, or the quota of the mirror's user in the \
+            source cluster.",
     }
     MIRROR_STOPPING "mirror-stopping" Warning {
         title: "A cutover has started, but has not finished",
         consequence: "Producers to these topics get a retriable error, and fail after their delivery.timeout.ms.",
         cure: "If milena cluster-mirrors --stop is not running, run it again: it prints what the cutover is waiting \
-            for. --resume cancels the cutover, unless the topic is shown above as \"STOPPING and ending\".",
+            for. --resume cancels the cutover, unless the topic is shown above as \"STOPPING and ending\", which is \
+            too late to cancel.",
     }
     MIRROR_PAUSED "mirror-paused" Note {
         title: "Mirroring of a topic is paused",
-        consequence: "The copy falls behind. Mirroring fails if retention at the source deletes records that are not \
-            copied yet.",
-        cure: "Resume the topic, unless you paused it to save records that the source has deleted: resuming deletes \
-            them in this cluster too. To keep them, run milena cluster-mirrors with --stop --force.",
+        consequence: "The mirrored topic falls behind its source. Mirroring fails if retention at the source deletes \
+            records that are not copied yet.",
+        cure: "Resume mirroring. Note that records that the source has deleted are then deleted in this cluster too. \
+            To keep such records instead, run milena cluster-mirrors with --stop --force.",
     }
     MIRROR_NOT_SEEN "mirror-not-seen" Note {
         title: "A mirror could not compare some group offsets, configs or ACLs with the source cluster",
-        consequence: "These items are unverified, and may differ between the two clusters.",
-        cure: "Correct the cause shown above, or compare the items yourself before a cutover.",
+        consequence: "The listed group offsets, configs or ACLs are unverified, and may differ between the two \
+            clusters.",
+        cure: "Correct the cause shown above, or compare the listed group offsets, configs or ACLs yourself before a \
+            cutover.",
     }
 }

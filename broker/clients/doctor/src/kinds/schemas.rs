@@ -9,16 +9,17 @@ kinds! {
         cure: "Correct the cause shown above. The registry keeps retrying.",
     }
     REGISTRY_TOPIC_UNFIT "registry-topic-unfit" Error {
-        title: "The topic of the schema registry can lose schemas",
+        title: "The topic of the schema registry is not safe for storing schemas, and can lose them",
         consequence: "The registry serves only reads. Records cannot be decoded once their schema is lost.",
         cure: "Correct the topic as described above.",
     }
     REGISTRY_LOST_IDS "registry-lost-ids" Error {
         title: "The topic of the schema registry has lost its oldest records",
-        consequence: "The registry assigns no new schema ids, because existing records may use the lost ids. A broker \
-            that has not restarted since the loss still serves the lost schemas.",
-        cure: "Before such a broker restarts, copy its schemas to a spare registry with milena schemas --copy-from, \
-            and copy them back afterwards. Then send POST /ids/skip. See docs/schemas-access.md.",
+        consequence: "The registry assigns no new schema ids, because a new id could repeat a lost id that existing \
+            records still use. A broker that has not restarted since the loss still serves the lost schemas.",
+        cure: "If a broker still serves the lost schemas, copy them to a spare registry with milena schemas \
+            --copy-from before that broker restarts, and copy them back afterwards. Then send POST /ids/skip, so that \
+            the registry assigns new ids again. See docs/schemas-access.md.",
     }
     REGISTRY_CONFLICTS "registry-conflicts" Error {
         title: "The topic of the schema registry assigns the same id to different schemas",
@@ -28,25 +29,27 @@ kinds! {
     }
     REGISTRY_SHARED_GUIDS "registry-shared-guids" Warning {
         title: "The schema registry has two different schemas with the same GUID",
-        consequence: "Consumers cannot decode a record that has such a GUID in its header. Schema ids are not \
+        consequence: "Consumers cannot decode a record that has this shared GUID in its header. Schema ids are not \
             affected.",
-        cure: "Soft-delete both versions, and register them again. Each version then gets its own GUID.",
+        cure: "Soft-delete both schema versions shown above, and register them again. Each version then gets its own \
+            GUID.",
     }
     REGISTRY_UNLOADABLE "registry-unloadable-schemas" Warning {
         title: "The schema registry has schemas that clients cannot load",
         consequence: "Consumers may fail on records that use these schema ids.",
-        cure: "Soft-delete each version, and register its schema again. The schema then gets a new id, which new \
-            records use.",
+        cure: "Soft-delete each schema version shown above, and register its schema again. The schema then gets a new \
+            id, which new records use.",
     }
     REGISTRY_FULL "registry-full" Warning {
         title: "A schema registry has used more than 90 % of its memory limit",
-        consequence: "At the limit, the registry rejects new schemas and settings.",
+        consequence: "At its memory limit, the registry rejects new schemas and settings.",
         cure: "Give the broker more memory, or delete schemas permanently.",
     }
     REGISTRY_BAD_RECORDS "registry-bad-records" Warning {
         title: "The topic of the schema registry has records that cannot be parsed",
         consequence: "The registry skips these records. A schema or a setting may be missing.",
-        cure: "Find the client that writes these records, and remove its Write permission on the topic.",
+        cure: "Find the client that writes the malformed records, and remove its Write permission on the registry's \
+            topic.",
     }
     REGISTRY_UNKNOWN_KEYS "registry-unknown-keys" Note {
         title: "The topic of the schema registry has records of an unknown type",
@@ -56,7 +59,8 @@ kinds! {
     }
     REGISTRY_READ_ONLY "registry-read-only" Note {
         title: "A mirror or another registry writes to the topic of the schema registry",
-        consequence: "The registry in the brokers serves only reads.",
-        cure: "Stop the other writer when these brokers should take over.",
+        consequence: "The schema registry that is built into the brokers is read-only.",
+        cure: "When the brokers' own schema registry should accept changes, stop the mirror or the other registry that \
+            writes to its topic.",
     }
 }

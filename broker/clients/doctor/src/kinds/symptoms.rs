@@ -8,20 +8,21 @@ kinds! {
         consequence: "The group rebalances each time, and reprocesses the records whose offsets the removed member \
             could not commit.",
         cure: "The members exceed max.poll.interval.ms between two polls, or pause for longer than their session \
-            timeout. Raise that limit, or lower max.poll.records.",
+            timeout. Raise max.poll.interval.ms or the session timeout, or lower max.poll.records.",
     }
     GROUP_BEHIND_TRANSACTION "group-behind-transaction" Warning {
         title: "A group is blocked by an open transaction",
         consequence: "With isolation.level=read_committed, the group receives no later records from that partition \
             until the transaction ends.",
         cure: "Make the producer commit or abort. The coordinator aborts the transaction after transaction.timeout.ms, \
-            so lower that setting if the producer may crash.",
+            so a lower timeout shortens the wait after a producer crashes.",
     }
     GROUP_STALLED "group-stalled" Warning {
         title: "A group has members and lag, but makes no progress",
-        consequence: "The records are not consumed, and retention may delete them first.",
-        cure: "Read the log of the client shown above. It may be failing on the record at that offset, waiting for \
-            another system or not committing, or it may have paused the partition. If the client commits only rarely, \
+        consequence: "The group's remaining records are not consumed, and retention may delete them before they are \
+            read.",
+        cure: "Read the log of the client shown above. Possible causes: the client fails on the next record, waits for \
+            another system, does not commit offsets, or has paused the partition. If the client commits only rarely, \
             run the doctor with a longer --watch.",
     }
     GROUP_ABANDONED "group-abandoned" Note {
@@ -31,7 +32,7 @@ kinds! {
     }
     PRODUCER_REFUSED "producer-refused" Warning {
         title: "A broker rejects a producer's records",
-        consequence: "Retrying does not help, so these records are lost unless the application keeps them.",
+        consequence: "The error is not retriable, so the rejected records are lost unless the application keeps them.",
         cure: "Correct the cause shown above. If a batch is too large, compress it, or raise the topic's \
             max.message.bytes. Records for a compacted topic need keys, and timestamps must be close to the broker's \
             time.",
@@ -39,7 +40,7 @@ kinds! {
     MEMBER_REFUSED "member-refused" Warning {
         title: "A consumer cannot join its group",
         consequence: "That consumer is assigned no partitions.",
-        cure: "All members need a common assignor, the same kind of client, and a session timeout that the brokers \
+        cure: "All members need a common assignor, the same protocol type, and a session timeout that the brokers \
             allow. Each group.instance.id must be unique. Run the doctor with that client's properties file and \
             --group.",
     }
@@ -50,17 +51,17 @@ kinds! {
             storage.",
     }
     RETENTION_EXCEEDS_DISK "retention-exceeds-disk" Warning {
-        title: "The retention size of a topic allows more data than fits on the disk",
-        consequence: "retention.bytes applies to each partition, so the current value does not keep this disk from \
-            filling up.",
+        title: "The retention.bytes of a topic allows more data than fits on the disk",
+        consequence: "retention.bytes limits each partition, not the whole topic. Together, the topic's partitions can \
+            fill this disk.",
         cure: "Divide the disk space that the topic may use by the number of its replicas on the disk, and set \
             retention.bytes below the result.",
     }
     TIMESTAMP_IN_FUTURE "timestamp-in-future" Warning {
         title: "A record has a timestamp in the future",
-        consequence: "Time-based retention keeps the record's segment, and all later segments, until that time has \
-            passed.",
+        consequence: "Time-based retention keeps the record's segment, and all later segments, until that future \
+            timestamp is older than the retention time.",
         cure: "Correct the producer's clock or timestamp unit, and lower message.timestamp.after.max.ms. To free disk \
-            space, set retention.bytes, or delete the records up to that offset.",
+            space, set retention.bytes, or delete the records up to the offset shown above.",
     }
 }

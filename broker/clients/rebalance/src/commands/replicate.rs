@@ -72,7 +72,7 @@ impl Replicate {
                     layout.partitions.iter().find(|it| it.replicas.len() < factor && is_wanted(&it.name))
                 {
                     return Err(refusal(format!(
-                        "cannot add replicas to {}: the other brokers are cordoned",
+                        "cannot add replicas to {}: the other brokers are cordoned (see cordoned.log.dirs)",
                         short.name
                     )));
                 }

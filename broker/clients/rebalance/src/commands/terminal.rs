@@ -105,7 +105,7 @@ impl Meter {
         for id in down.difference(&self.down) {
             self.end();
             let advice = if sources.contains(id) {
-                "Start it: no running broker has these records.".to_owned()
+                "Start it: no running broker has these records, so they cannot be copied from elsewhere.".to_owned()
             } else {
                 format!("Start it, or interrupt this command and run: milena decommission {id}")
             };
@@ -119,7 +119,10 @@ impl Meter {
         } else if now >= self.last_change.1 + STUCK {
             self.end();
             let stuck: Vec<_> = progress.running.iter().map(|it| &it.partition).collect();
-            say(format!("No progress for a minute on {}. Check that all their brokers are running.", some(&stuck)));
+            say(format!(
+                "No progress for a minute on {}. Check that all brokers with replicas of these partitions are running.",
+                some(&stuck)
+            ));
             self.last_change = (left, now);
         }
 

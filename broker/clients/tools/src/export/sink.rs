@@ -128,8 +128,8 @@ async fn check_is_not_compacted(client: &mut Client, topic: &str) -> Result<(), 
             it.name.as_str() == "cleanup.policy" && it.value.as_deref().is_some_and(|it| it.contains("compact"))
         }) {
             return Err(End::failed(format!(
-                "The topic {topic} is compacted. These older records would replace newer values, and bring deleted keys back. \
-                 Export them to another topic or to a file."
+                "The topic {topic} is compacted. The exported records would replace newer values, and bring deleted \
+                 keys back. Export them to another topic or to a file."
             )));
         }
     }

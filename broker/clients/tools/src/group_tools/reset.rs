@@ -27,7 +27,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value(&["shift-by"], "number", "Shift the committed offsets by this number of records, backwards if negative."),
 ];
 pub(crate) const TO_CURRENT: Opt =
-    flag(&["to-current"], "Keep the committed offsets; partitions without one get the latest offset.");
+    flag(&["to-current"], "Keep the committed offsets; partitions without a committed offset get the latest offset.");
 
 /// The names of these options.
 pub(crate) const PLACES: [&str; 8] =

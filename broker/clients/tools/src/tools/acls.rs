@@ -19,8 +19,8 @@ const OPTIONS: &[Opt] = &[
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
     flag(&["add"], "Add ACLs."),
-    flag(&["remove"], "Remove ACLs; all ACLs of the resource if no principal is given."),
-    flag(&["list"], "List the ACLs of the given resources, or all."),
+    flag(&["remove"], "Remove ACLs. If no principal is given, remove all ACLs of the resource."),
+    flag(&["list"], "List the ACLs of the given resources, or all ACLs if no resource is given."),
     flag(&["force"], "Remove without asking for confirmation."),
     value(&["topic"], "topic", "A topic as the resource; '*' means all."),
     value(&["group"], "group", "A group as the resource; '*' means all."),
@@ -31,8 +31,8 @@ const OPTIONS: &[Opt] = &[
     value(
         &["resource-pattern-type"],
         "literal|prefixed|any|match",
-        "The pattern type of the resource name; literal by default. For --list and --remove, any means both types, \
-         and match means every ACL that affects the resource.",
+        "The pattern type of the resource name; literal by default. For --list and --remove, 'any' means literal and \
+         prefixed, and 'match' means every ACL that affects the resource.",
     ),
     value(
         &["operation"],
@@ -45,9 +45,13 @@ const OPTIONS: &[Opt] = &[
     value(&["allow-host"], "address", "The IP address or network for --allow-principal; all by default."),
     value(&["deny-host"], "address", "The IP address or network for --deny-principal; all by default."),
     optional(&["principal"], "User:name", "List only the ACLs of this principal."),
-    flag(&["producer"], "Write, Describe and Create on the topics; Write and Describe on the transactional ids."),
+    flag(
+        &["producer"],
+        "The ACLs of a producer: Write, Describe and Create on the topics; Write and Describe on the transactional \
+         ids.",
+    ),
     flag(&["idempotent"], "With --producer: also IdempotentWrite on the cluster."),
-    flag(&["consumer"], "Read and Describe on the topics; Read on the groups."),
+    flag(&["consumer"], "The ACLs of a consumer: Read and Describe on the topics; Read on the groups."),
 ];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {

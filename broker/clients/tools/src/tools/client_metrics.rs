@@ -14,11 +14,15 @@ const OPTIONS: [Opt; 11] = [
     COMMAND_CONFIG,
     flag(&["alter"], "Create or change a subscription."),
     flag(&["delete"], "Delete a subscription."),
-    flag(&["describe"], "Show the configs of one subscription, or of all."),
+    flag(&["describe"], "Show the configs of one client metrics subscription, or of all subscriptions."),
     flag(&["list"], "List the names of the subscriptions."),
     value(&["name"], "name", "The name of the subscription."),
     flag(&["generate-name"], "alter: use a random name."),
-    value(&["interval"], "milliseconds", "Time between two pushes. An empty value resets it."),
+    value(
+        &["interval"],
+        "milliseconds",
+        "The interval at which clients push their metrics. An empty value restores the default.",
+    ),
     value(
         &["match"],
         "k1=v1,k2=v2",

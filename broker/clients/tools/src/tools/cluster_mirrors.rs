@@ -25,19 +25,26 @@ const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["mirror"], "name", "The name of the mirror. Without it, --list and --describe show all mirrors."),
-    flag(&["create"], "Create a mirror from --mirror-config. It copies nothing before --start."),
+    flag(&["create"], "Create a mirror from --mirror-config. The mirror copies nothing until you run --start."),
     flag(&["alter"], "Replace all configs of a mirror with those of --mirror-config."),
     flag(&["start"], "Mirror the topics that match --topics, including topics that are created later."),
     flag(&["list"], "List the mirrors."),
     flag(&["describe"], "Show states, end offsets, lag and errors."),
-    flag(&["pause"], "Pause mirroring. The log start offset of the copy does not advance."),
+    flag(&["pause"], "Pause mirroring. While paused, this cluster keeps the records that the source cluster deletes."),
     flag(
         &["resume"],
-        "Resume after a pause, a failure or an interrupted --stop. The log start offset follows the source again.",
+        "Resume mirroring after a pause, a failure or an interrupted --stop. Records that the source cluster has \
+         deleted are then deleted in this cluster too.",
     ),
-    flag(&["stop"], "Cut over: wait for the last records, then make the topics writable."),
-    flag(&["recover"], "Quarantine failed or diverged topics, and copy them again."),
-    flag(&["verify"], "Compare both clusters. The exit code is 1 unless they are equal."),
+    flag(
+        &["stop"],
+        "Cut over: wait until all records are copied from the source, then make the topics writable in this cluster.",
+    ),
+    flag(
+        &["recover"],
+        "Quarantine mirrored topics that have failed or have diverged from the source, and copy them again.",
+    ),
+    flag(&["verify"], "Compare the mirrored topics with the source cluster. The exit code is 1 unless they are equal."),
     flag(&["delete"], "Delete a mirror whose topics are all stopped. The topics are kept."),
     value(
         &["mirror-config"],
@@ -52,8 +59,8 @@ const OPTIONS: &[Opt] = &[
     value(&["exclude"], "regex", "start: topics to exclude. May be repeated."),
     flag(
         &["force"],
-        "stop: do not wait for the source, and abort open transactions. recover: discard a diverged topic's records \
-         in remote storage.",
+        "With --stop: do not wait for the source cluster, and abort open transactions. With --recover: discard a \
+         diverged topic's records in remote storage.",
     ),
     flag(&["json"], "describe: print everything as JSON."),
     flag(&["yes"], "recover: do not ask for confirmation."),
@@ -211,7 +218,9 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
         return Err(refusal(format!("Could not start to mirror {}.", counted(refused.len(), "topic"))));
     }
     if failure.is_some() && mirrored.is_empty() {
-        return Err(refusal("Could not start to mirror any topic. The patterns are stored, and the brokers retry."));
+        return Err(refusal(
+            "Could not start to mirror any topic. The --topics patterns are stored, and the brokers keep retrying.",
+        ));
     }
     Ok(())
 }

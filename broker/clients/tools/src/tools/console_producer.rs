@@ -31,7 +31,11 @@ const OPTIONS: &[Opt] = &[
     COMMAND_PROPERTY,
     value(&["topic"], "topic", "The topic to send to."),
     flag(&["sync"], "Wait for each record's acknowledgement, and exit at the first error."),
-    optional(&["compression-codec"], "codec", "none, gzip, snappy, lz4 or zstd; gzip without a value."),
+    optional(
+        &["compression-codec"],
+        "codec",
+        "none, gzip, snappy, lz4 or zstd; gzip if the option is given without a value.",
+    ),
     value(&["batch-size"], "bytes", "Sets batch.size."),
     value(&["message-send-max-retries"], "number", "Sets retries; 3 by default."),
     value(&["retry-backoff-ms"], "ms", "Sets retry.backoff.ms."),
@@ -41,7 +45,7 @@ const OPTIONS: &[Opt] = &[
     value(&["metadata-expiry-ms"], "ms", "Sets metadata.max.age.ms."),
     value(&["max-block-ms"], "ms", "Sets max.block.ms."),
     value(&["max-memory-bytes"], "bytes", "Sets buffer.memory."),
-    value(&["socket-buffer-size"], "bytes", "Has no effect: the kernel sizes the buffer."),
+    value(&["socket-buffer-size"], "bytes", "Has no effect: the kernel chooses the size of the socket buffer."),
     value(&["line-reader"], "class", "Only Kafka's LineMessageReader is built in."),
     value(
         &["reader-property"],
@@ -49,7 +53,7 @@ const OPTIONS: &[Opt] = &[
         "How lines are read: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator, \
          headers.key.separator, null.marker, ignore.error. A full line is h1:v1,h2:v2<tab>key<tab>value.",
     ),
-    value(&["reader-config"], "file", "Properties file with the keys of --reader-property."),
+    value(&["reader-config"], "file", "Properties file with the same settings as --reader-property."),
     value(&["property"], "key=value", "Deprecated: use --reader-property."),
     value(&["producer-property"], "key=value", "Deprecated: use --command-property."),
     value(&["producer.config"], "file", "Deprecated: use --command-config."),

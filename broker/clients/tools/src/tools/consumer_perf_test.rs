@@ -33,7 +33,7 @@ const OPTIONS: &[Opt] = &[
     value(&["date-format"], "pattern", "As for Java's SimpleDateFormat; yyyy-MM-dd HH:mm:ss:SSS by default."),
     flag(&["hide-header"], "Do not print the names of the columns."),
     flag(&["print-metrics"], "Print the totals of bytes and records at the end."),
-    value(&["socket-buffer-size"], "bytes", "Has no effect: the kernel sizes the buffer."),
+    value(&["socket-buffer-size"], "bytes", "Has no effect: the kernel chooses the size of the socket buffer."),
     value(&["messages"], "number", "Deprecated: use --num-records."),
     value(&["consumer.config"], "file", "Deprecated: use --command-config."),
     value(&["threads", "num-fetch-threads"], "number", "Has no effect; accepted for old scripts."),

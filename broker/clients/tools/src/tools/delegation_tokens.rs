@@ -32,15 +32,27 @@ const OPTIONS: [Opt; 12] = [
     flag(&["renew"], "Renew a token."),
     flag(&["expire"], "Expire a token."),
     flag(&["describe"], "Show the tokens that you are authorized to describe."),
-    value(&[OWNER], "User:name", "create: the owner, if it is not you. describe: show only tokens of this principal."),
+    value(
+        &[OWNER],
+        "User:name",
+        "With --create: the token's owner, if it is not you. With --describe: show only tokens of this principal.",
+    ),
     value(&[RENEWER], "User:name", "create: a principal that may renew the token. May be repeated."),
-    value(&[MAX_LIFE], "milliseconds", "create: the maximum lifetime; -1 for delegation.token.max.lifetime.ms."),
+    value(
+        &[MAX_LIFE],
+        "milliseconds",
+        "create: the maximum lifetime; -1 uses the broker's delegation.token.max.lifetime.ms.",
+    ),
     value(
         &[RENEW_PERIOD],
         "milliseconds",
-        "renew: the time until the token expires; -1 for delegation.token.expiry.time.ms.",
+        "renew: the time until the token expires; -1 uses the broker's delegation.token.expiry.time.ms.",
     ),
-    value(&[EXPIRY_PERIOD], "milliseconds", "expire: the time until the token expires; -1 removes the token at once."),
+    value(
+        &[EXPIRY_PERIOD],
+        "milliseconds",
+        "expire: the time until the token expires; -1 removes the token immediately.",
+    ),
     value(&["hmac"], "base64", "renew, expire: the HMAC of the token."),
 ];
 

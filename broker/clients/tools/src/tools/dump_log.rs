@@ -22,9 +22,9 @@ use decoder::Decoder;
 const OPTIONS: &[Opt] = &[
     value(&["files"], "file,…", "Files that end in .log, .index, .timeindex, .txnindex, .snapshot or .checkpoint."),
     flag(&["deep-iteration"], "Print a line for each record, too."),
-    flag(&["print-data-log"], "Print keys and values, too. Every decoder implies this."),
+    flag(&["print-data-log"], "Print keys and values, too. Each decoder option turns this on too."),
     flag(&["skip-record-metadata"], "Print only key and value of a record."),
-    flag(&["verify-index-only"], "Compare an index with its segment without printing it."),
+    flag(&["verify-index-only"], "Check an index against its log segment, without printing the index."),
     flag(&["index-sanity-check"], "Check only the size and the last entry of an index."),
     value(&["max-bytes"], "bytes", "Read only the beginning of a segment."),
     value(&["max-message-size"], "bytes", "Has no effect: batches of any size are read."),

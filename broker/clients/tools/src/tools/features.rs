@@ -19,7 +19,7 @@ const OPTIONS: [Opt; 9] = [
     value(
         &["feature"],
         "name=level",
-        "The feature and its new level, or only its name to disable it. May be repeated.",
+        "The feature and its new level, as name=level. For the disable command, give only the name. May be repeated.",
     ),
     value(&["release-version"], "version", "Set all features to the levels of this release, such as 4.4."),
     value(&["metadata"], "version", "Deprecated: the new metadata.version, such as 4.4-IV2."),

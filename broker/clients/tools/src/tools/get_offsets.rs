@@ -17,7 +17,8 @@ const OPTIONS: [Opt; 8] = [
     value(
         &["topic-partitions"],
         "topic1:1,topic2:0-3,topic3:5-",
-        "Topics, as regular expressions, with a partition or a range of partitions whose end is exclusive.",
+        "Topic patterns (regular expressions), each with an optional partition or partition range. The end of a range \
+         is exclusive.",
     ),
     value(&["topic"], "topic", "The topics, as a regular expression."),
     value(&["partitions"], "0,1,…", "The partitions of these topics."),

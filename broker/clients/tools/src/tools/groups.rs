@@ -14,7 +14,10 @@ const OPTIONS: [Opt; 8] = [
     flag(&["list"], "List the groups."),
     value(&["group-type"], "type", "Only groups of this type: classic, consumer, share or streams."),
     value(&["protocol"], "protocol", "Only groups with this protocol type."),
-    flag(&["consumer"], "Only consumer groups, of both protocols, including groups that only commit offsets."),
+    flag(
+        &["consumer"],
+        "Only consumer groups (classic or consumer protocol), including groups that only commit offsets.",
+    ),
     flag(&["share"], "Only share groups."),
     flag(&["streams"], "Only streams groups."),
 ];

@@ -37,9 +37,10 @@ const OPTIONS: &[Opt] = &[
     value(
         &["key-distribution"],
         "none|range|random",
-        "No keys (the default), the numbers of the key range in turn, or at random.",
+        "none: no keys (the default). range: keys from --record-key-range in order. random: keys from that range at \
+         random.",
     ),
-    value(&["record-key-range"], "number", "Keys are the numbers from 0 to this one, exclusive."),
+    value(&["record-key-range"], "number", "The number of distinct keys. Keys are numbers, starting at 0."),
     value(&["random-seed"], "number", "The seed of random keys and payloads; 0 by default."),
     value(&["transactional-id"], "id", "Send in transactions with this id."),
     value(&["transaction-duration-ms"], "ms", "Send in transactions of this length; 3000 by default."),

@@ -36,7 +36,7 @@ const OPTIONS: &[Opt] = &[
     COMMAND_CONFIG,
     flag(&["generate"], "Propose a plan; it changes nothing."),
     flag(&["execute"], "Start the reassignments of a plan."),
-    flag(&["verify"], "Show whether a plan is completed, and then remove the throttles."),
+    flag(&["verify"], "Show whether the reassignments of a plan have completed. If they have, remove the throttles."),
     flag(&["cancel"], "Cancel the reassignments of a plan."),
     flag(&["list"], "List the active reassignments."),
     value(
@@ -54,7 +54,7 @@ const OPTIONS: &[Opt] = &[
         "execute: throttle replication between the log dirs of a broker.",
     ),
     flag(&["additional"], "execute: run even if reassignments are active; also used to change a throttle."),
-    flag(&["disallow-replication-factor-change"], "execute: refuse to change the number of replicas."),
+    flag(&["disallow-replication-factor-change"], "With --execute: reject a plan that changes the replication factor."),
     value(&["timeout"], "ms", "How long to wait until moves between log dirs can begin; 10000 by default."),
     flag(&["preserve-throttles"], "verify, cancel: do not remove the throttles."),
 ];

@@ -23,8 +23,17 @@ const DEFAULT_URL: &str = "http://localhost:8081";
 const OPTIONS: &[Opt] = &[
     value(&["url"], "url", "The new registry; http://localhost:8081 by default."),
     value(&["command-config"], "file", "Properties file for the new registry, with keys such as basic.auth.user.info."),
-    value(&["verify"], "url", "Compare with this old registry. The exit code is 1 unless both are equal."),
-    value(&["copy-from"], "url", "Copy this old registry with its ids and versions. A second run continues the copy."),
+    value(
+        &["verify"],
+        "url",
+        "Compare the new registry (--url) with the old registry at this URL. The exit code is 1 unless both are equal.",
+    ),
+    value(
+        &["copy-from"],
+        "url",
+        "Copy all schemas, with their ids and versions, from the old registry at this URL. If the copy is interrupted, \
+         run the command again to continue.",
+    ),
     value(&["source-config"], "file", "Properties file for the old registry."),
 ];
 
@@ -85,7 +94,7 @@ async fn import(target: &Registry, old: &Contents, new: &mut Contents, shell: &m
     let aliases = copy::aliases(old);
     if !aliases.is_empty() {
         let title = "Nothing was changed, because an alias hides the versions of these subjects in the old registry. \
-                     Remove their aliases for the copy:";
+            Remove their aliases there before you copy the registry:";
         return Err(End::failed(report(title, aliases)));
     }
 

@@ -28,9 +28,17 @@ const OPTIONS: &[Opt] = &[
     value(&["application-id"], "id", "The application.id of the application."),
     value(&["input-topics"], "topic,…", "Topics whose offsets are reset, by default to the first record."),
     value(&["intermediate-topics"], "topic,…", "Deprecated: topics whose offsets are set to the end."),
-    value(&["internal-topics"], "topic,…", "Delete only these of the internal topics."),
+    value(
+        &["internal-topics"],
+        "topic,…",
+        "Delete only these internal topics, instead of all internal topics of the application.",
+    ),
     flag(&["dry-run"], "Only show what would be done."),
-    flag(&["force"], "First remove the members of a consumer group that have stopped without leaving."),
+    flag(
+        &["force"],
+        "Before the reset, remove the members that are still in the application's consumer group, such as instances \
+         that stopped without leaving it.",
+    ),
     value(&["config-file"], "file", "Deprecated: use --command-config."),
 ];
 

@@ -30,10 +30,10 @@ const OPTIONS: &[Opt] = &[
     COMMAND_CONFIG,
     flag(&["list"], "List all streams groups."),
     flag(&["describe"], "Show the lag of a running group; or its members, or its state."),
-    flag(&["delete"], "Delete groups without members, with their offsets."),
-    flag(&["delete-offsets"], "Delete a group's offsets of some input topics."),
+    flag(&["delete"], "Delete streams groups and their offsets. The groups must have no members."),
+    flag(&["delete-offsets"], "Delete a group's offsets for the given input topics."),
     flag(&["reset-offsets"], "Set a group's offsets. It needs --dry-run or --execute."),
-    value(&["group"], "group", "The group. May be repeated, except to delete offsets."),
+    value(&["group"], "group", "The streams group. May be repeated, except with --delete-offsets."),
     flag(&["all-groups"], "All streams groups."),
     value(&["input-topic"], "topic", "A topic, or some of its partitions as in topic1:0,1,2. May be repeated."),
     flag(&["all-input-topics"], "All source topics that the group has offsets for."),
@@ -43,7 +43,8 @@ const OPTIONS: &[Opt] = &[
     optional(
         &["state"],
         "state,…",
-        "describe: the state of the group. list: show states, or only groups in these states.",
+        "With --describe: show the state of the group. With --list: show each group's state, or list only groups in \
+         the given states.",
     ),
     flag(&["topology"], "describe: the topology, if the broker stores a description of it."),
     flag(&["verbose"], "describe: show more details."),

@@ -25,7 +25,7 @@ const OPTIONS: [Opt; 23] = [
     flag(&["delete"], "Delete a topic."),
     flag(&["alter"], "Add partitions to a topic. To change its configs, use kafka-configs."),
     flag(&["describe"], "Show partitions, replicas and configs of topics."),
-    value(&["topic"], "topic", "The topic; a regular expression, except with --create."),
+    value(&["topic"], "topic", "The topic name. Except with --create, it may be a regular expression."),
     value(&["topic-id"], "topic-id", "The id of the topic to describe."),
     value(&["config"], "name=value", "A config of the topic to create. May be repeated."),
     value(&["delete-config"], "name", "No longer supported: use the tool kafka-configs."),
@@ -43,7 +43,11 @@ const OPTIONS: [Opt; 23] = [
     flag(&["if-exists"], "Do nothing if the topic does not exist."),
     flag(&["if-not-exists"], "Do nothing if the topic to create exists."),
     flag(&["exclude-internal"], "Exclude internal topics."),
-    value(&["partition-size-limit-per-response"], "number", "How many partitions a broker describes at once."),
+    value(
+        &["partition-size-limit-per-response"],
+        "number",
+        "The maximum number of partitions in one describe response from a broker.",
+    ),
 ];
 
 const ACTIONS: [&str; 5] = ["list", "describe", "create", "alter", "delete"];

@@ -38,7 +38,11 @@ const OPTIONS: [Opt; 14] = [
     value(&["producer-id"], "number", "abort, on brokers before Kafka 3.0: the producer that started the transaction."),
     value(&["producer-epoch"], "number", "With --producer-id."),
     value(&["coordinator-epoch"], "number", "With --producer-id."),
-    value(&["max-transaction-timeout"], "minutes", "find-hanging: how long transactions may take; 15 by default."),
+    value(
+        &["max-transaction-timeout"],
+        "minutes",
+        "find-hanging: the maximum transaction timeout in minutes; 15 by default.",
+    ),
 ];
 
 const COMMANDS: [&str; 6] =

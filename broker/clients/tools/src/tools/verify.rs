@@ -21,9 +21,9 @@ const OPTIONS: [Opt; 5] = [
     value(
         &["prefer"],
         "broker id",
-        "Where replicas differ, the other brokers copy the records of this broker and quarantine their own. If no \
-         replica is complete (free of known corruption or loss), this broker declares its missing records lost. \
-         Requires --topic and --partition.",
+        "The broker whose records win where replicas differ: the other brokers copy its records and quarantine their \
+         own. If every replica has known corruption or loss, the records that this broker is missing are declared \
+         lost. Requires --topic and --partition.",
     ),
 ];
 

@@ -139,7 +139,7 @@ impl Condition {
         let words = words.trim();
         let Some((_, [name, operator, text])) = CONDITION.captures(words).map(|found| found.extract()) else {
             return Err(format!(
-                "\"{words}\" is not a condition, {EXAMPLE}. Put a value with \"and\" or \"or\" in quotes."
+                "\"{words}\" is not a condition, {EXAMPLE}. If a value contains \"and\" or \"or\", put it in quotes."
             ));
         };
         let (name, text) = (name.trim(), text.trim());

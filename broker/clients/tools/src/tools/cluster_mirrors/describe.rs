@@ -81,9 +81,9 @@ fn lines(mirror: &Mirror) -> Vec<String> {
         table(&mirror.topics),
         problems(mirror),
         not_seen(mirror),
-        section("Late writes at the source, which were not copied:", late),
+        section("Late writes at the source, which were not copied because they came after the cutover:", late),
         section("Groups:", groups.into_iter().map(group)),
-        section("Users without a SCRAM credential here:", mirror.missing_users.iter().cloned()),
+        section("Users without a SCRAM credential in this cluster:", mirror.missing_users.iter().cloned()),
     ] {
         if !part.is_empty() {
             lines.push(String::new());
@@ -141,7 +141,8 @@ fn table(topics: &[Topic]) -> Vec<String> {
     let mut lines: Vec<String> = table.lines().map(str::to_owned).collect();
     if count > ROWS_MAX {
         lines.push(format!(
-            "These {ROWS_MAX} of {count} partitions are furthest behind. --topics selects others, and --json shows all."
+            "These {ROWS_MAX} of {count} partitions are furthest behind. Use --topics to select other topics, or \
+             --json to show all partitions."
         ));
     }
     lines

@@ -70,7 +70,7 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     if let Some(topic) = topics.iter().find(is_tiered).filter(|_| !options.has("force")) {
         return Err(refusal(format!(
             "Nothing was deleted: remote storage may contain the only copies of records of {}. Save them with a \
-             consumer, then add --force.",
+             consumer, then add --force to delete the topic anyway.",
             topic.name
         )));
     }
@@ -85,7 +85,10 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     Box::pin(close_diverged(session, &topics)).await?;
     let latest = read_logs(&mut session.client, &topics).await;
     if !options.has("force") && !only_tiered(&latest).is_subset(&tiered) {
-        return Err(refusal("More records are now only in remote storage. Nothing was deleted; run --recover again."));
+        return Err(refusal(
+            "More records are now only in remote storage than the plan above shows, and they would be lost. Nothing \
+             was deleted; run --recover again.",
+        ));
     }
     // The request names each topic, so that one that fails meanwhile stays.
     for some in topics.chunks(TOPICS_PER_REQUEST) {
@@ -96,7 +99,8 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     session.say([format!("Deleted the copy of {}.", counted(topics.len(), "topic"))]);
     if mirror.sets_aside && logs.values().any(|log| log.local_start < log.offsets.end) {
         session.say([
-            "The logs are quarantined. On the brokers listed above, \"milena storage aside\" lists and exports them."
+            "The logs are quarantined, not erased. On the brokers listed above, \"milena storage aside\" lists and \
+             exports them."
                 .to_owned(),
         ]);
     }
@@ -187,8 +191,8 @@ fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
     }
     if topics.iter().any(|topic| topic.was_own) {
         lines.push(
-            "The ALLOW ACLs of a diverged topic, and the DENY ACL that blocks its producers, are also deleted, unless \
-             the source has them."
+            "The ALLOW ACLs of a diverged topic, and the DENY ACL that blocks its producers, are also deleted. ACLs \
+             that also exist in the source cluster are kept."
                 .to_owned(),
         );
     }
@@ -227,8 +231,8 @@ async fn offsets_of_groups(client: &mut Client, topics: &[Doomed]) -> Result<Vec
         }
     }
     if !lines.is_empty() {
-        let title = "These groups get the source's offsets instead. A group without offsets at the source uses its \
-            auto.offset.reset:";
+        let title = "These groups lose their committed offsets in the deleted topics, and get the source's offsets \
+            instead. A group without offsets at the source uses its auto.offset.reset:";
         lines.insert(0, title.to_owned());
     }
     Ok(lines)
@@ -248,8 +252,8 @@ async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<
         let Some(waiting) = topics.iter().find(|topic| !ready.contains(&*topic.name)) else { return Ok(()) };
         if Instant::now() >= give_up {
             return Err(refusal(format!(
-                "Not every partition of {} has a leader that reports it as FAILED. Nothing was deleted; run --recover \
-                 again.",
+                "Timed out waiting for all partition leaders of topic {} to report the mirror state FAILED. Nothing \
+                 was deleted; run --recover again.",
                 waiting.name
             )));
         }
@@ -274,9 +278,9 @@ async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<()
         session.say(problems(&mirror));
         return Err(refusal(format!("Could not start to mirror {}.", counted(refused.len(), "topic"))));
     }
-    session.say(
-        missing.iter().map(|name| format!("{name} is not mirrored now. Mirroring starts when the source lists it.")),
-    );
+    session.say(missing.iter().map(|name| {
+        format!("{name} is not mirrored now. Mirroring starts when the topic appears in the source cluster's metadata.")
+    }));
     session.say(failure);
     Ok(())
 }

@@ -99,7 +99,10 @@ impl Session<'_> {
         match Box::pin(self.client.refresh_mirror(&name)).await.map(|mut failures| failures.pop_first()) {
             Ok(None) => Ok(None),
             Ok(Some((_, error))) if error.is(CLUSTER_AUTHORIZATION_FAILED) => Err(error),
-            Ok(Some((broker, error))) => Ok(Some(format!("Broker {broker} could not refresh the mirror: {error}"))),
+            Ok(Some((broker, error))) => Ok(Some(format!(
+                "Broker {broker} could not refresh the mirror's topics, configs, ACLs and group offsets from the \
+                 source: {error}"
+            ))),
             Err(error) if error.is_retriable => Ok(Some(format!("No broker could refresh the mirror: {error}"))),
             Err(error) => Err(error),
         }

@@ -135,7 +135,8 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     while !waiting.refresh(session, &[]).await? {
         if Instant::now() >= give_up {
             return Err(refusal(
-                "The last group offsets could not be copied. Run --stop again before you move more groups.",
+                "The groups' final committed offsets could not be copied from the source cluster. Run --stop again \
+                 before you move more groups to this cluster.",
             ));
         }
     }
@@ -143,12 +144,15 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), Error> {
     let doubts =
         outcome.map_or_else(|error| vec![format!("The groups cannot be described: {error}")], |it| doubts(&it));
     let groups = if doubts.is_empty() {
-        "Copied the last group offsets."
+        "Copied the groups' final committed offsets from the source cluster."
     } else {
-        "Copied the last group offsets, except as listed."
+        "Copied the groups' final committed offsets from the source cluster, except for those listed above."
     };
     session.say(doubts);
-    session.say([format!("{groups} --describe shows late writes at the source until --delete.")]);
+    session.say([format!(
+        "{groups} Until you delete the mirror, --describe shows any records that the source cluster receives after the \
+         cutover."
+    )]);
     Ok(())
 }
 
@@ -158,7 +162,7 @@ fn doubts(mirror: &Mirror) -> Vec<String> {
     let differing = differing.filter(|it| !it.has_members || it.partitions_not_copied > 0);
     let mut without_records = mirror.clone();
     without_records.topics.iter_mut().for_each(|topic| topic.partitions.clear());
-    let title = "Groups that may skip or repeat records here:";
+    let title = "Groups that may skip or repeat records in this cluster:";
     [section(title, differing.map(group)), not_seen(&without_records)].concat()
 }
 
@@ -166,11 +170,11 @@ fn doubts(mirror: &Mirror) -> Vec<String> {
 fn stopped(how: &str, topics: &[Topic]) -> Vec<String> {
     let fences: BTreeSet<&str> = topics.iter().flat_map(|topic| &topic.fences).map(String::as_str).collect();
     if fences.is_empty() {
-        return vec![format!("Stopped {how}. Producers can write here now.")];
+        return vec![format!("Stopped {how}. Producers can write to this cluster now.")];
     }
     let title = format!(
-        "Stopped {how}, but this cluster denies Write to User:*. If that ACL is left over from an earlier cutover, \
-         remove it here:"
+        "Stopped {how}, but this cluster denies Write to User:*, so producers cannot write yet. If that DENY ACL is \
+         left over from an earlier cutover, remove it from this cluster:"
     );
     let command = |resource| {
         format!("kafka-acls.sh --bootstrap-server HERE --remove --deny-principal 'User:*' --operation Write {resource}")
@@ -213,26 +217,32 @@ fn warnings(source: &str, topics: &[Topic]) -> Vec<String> {
         open.iter().take(FENCED_TOPICS_MAX).map(|it| format!("--topic {}", quoted(&it.name))).collect();
     let (source, topics) = (quoted(source), topics.join(" "));
     let mut lines = vec![
-        "Only an ACL prevents producers from writing to the source. The mirror does not copy this ACL:".to_owned(),
+        "Only an ACL prevents producers from writing to the source cluster after the cutover. Add that ACL with the \
+         following command; the mirror does not copy it to this cluster:"
+            .to_owned(),
         format!(
             "  kafka-acls.sh --bootstrap-server {source} --add --deny-principal 'User:*' --operation Write {topics}"
         ),
     ];
     if open.len() > FENCED_TOPICS_MAX {
-        lines.push(format!("  Add the other {} topics, or use --topic '*' for all.", open.len() - FENCED_TOPICS_MAX));
+        lines.push(format!(
+            "  Add the other {} topics to this command, or use --topic '*' for all.",
+            open.len() - FENCED_TOPICS_MAX
+        ));
     }
     if let Some(topic) = open.iter().find(|topic| topic.has_schemas) {
         lines.push(format!(
-            "{} stores the schemas. Stop every registry that writes to it at the source, or two schemas can get the \
-             same id.",
+            "Topic {} stores the schemas. Stop every schema registry that writes to it in the source cluster; \
+             otherwise two schemas can get the same id.",
             topic.name
         ));
     }
     lines.extend(
         [
-            "With allow.everyone.if.no.acl.found, a topic's first ACL also locks out its consumers and this mirror. \
-             Add ALLOW ACLs for them first.",
-            "After the first write here, failback to a hosted Kafka with identical offsets is not possible.",
+            "If the source cluster relies on allow.everyone.if.no.acl.found, adding the first ACL to a topic also \
+             locks out its consumers and this mirror. Add ALLOW ACLs for them first.",
+            "After the first write to this cluster, you cannot fail back to a hosted Kafka service and keep the same \
+             offsets.",
         ]
         .map(str::to_owned),
     );
@@ -277,8 +287,9 @@ fn risks(mirror: &Mirror) -> Vec<String> {
     lines.extend(doubts(mirror));
     if let Some(topic) = mirror.topics.iter().find(|topic| topic.has_schemas && topic.state != State::Stopped) {
         lines.push(format!(
-            "{} may be missing the latest schemas of copied records. Milena's registry skips ids for these schemas; \
-             other registries reuse their ids.",
+            "Topic {} may be missing the latest schemas, which copied records may already use. Milena's schema \
+             registry skips a range of ids to avoid conflicts; other registries would assign the missing ids to new \
+             schemas.",
             topic.name
         ));
     }
@@ -298,7 +309,9 @@ fn last_lag(topics: &[Topic]) -> Vec<String> {
             }
             Some((lag, progress)) => {
                 let time = progress.lag_ms.map(|it| format!(" and {} s", seconds(it))).unwrap_or_default();
-                format!("{lag} records{time} at the source's last response; the source may have more records now")
+                format!(
+                    "{lag} records{time} behind at the source's last response; the source may have more records now"
+                )
             }
         };
         lines.push(format!("{}-{}: {text}", topic.name, partition.index));
@@ -346,7 +359,8 @@ impl Aborted {
             lines.push("No transaction was aborted.".to_owned());
         }
         lines.push(
-            "Partitions stopped at different times, so a committed transaction may have been copied only in part."
+            "Mirroring stopped at a different time in each partition, so a committed transaction that spans several \
+             partitions may have been copied only in part."
                 .to_owned(),
         );
         lines

@@ -77,7 +77,10 @@ pub(super) async fn run(session: &mut Session<'_>, config: Option<BTreeMap<Strin
 async fn connect(mirror: &Mirror, config: Option<BTreeMap<String, String>>) -> Result<Client, Error> {
     let config = config.or_else(|| without_secrets(mirror));
     let config = config.ok_or_else(|| {
-        refusal("Brokers do not show this mirror's secrets. Add --mirror-config with the mirror's config file.")
+        refusal(
+            "--verify needs the mirror's credentials for the source cluster, but brokers do not reveal them. Add \
+             --mirror-config with the mirror's config file.",
+        )
     })?;
     let servers = addresses(config.get("bootstrap.servers").map_or("", String::as_str))?;
     let warn = |line: &str| _ = writeln!(std::io::stderr(), "WARN {}", printable(line));
@@ -87,7 +90,9 @@ async fn connect(mirror: &Mirror, config: Option<BTreeMap<String, String>>) -> R
     let id = id.map_err(|error| refusal(format!("The source cannot be read: {error}")))?.unwrap_or_default();
     if id != mirror.source_cluster_id {
         let wanted = &mirror.source_cluster_id;
-        return Err(refusal(format!("The address of the source leads to the cluster {id}, and not to {wanted}.")));
+        return Err(refusal(format!(
+            "The address of the source leads to the cluster {id}, and not to the mirror's source cluster {wanted}."
+        )));
     }
     Ok(source)
 }
@@ -127,10 +132,12 @@ fn select<'a>(
         }
         let id = topic.source_topic_id.as_deref().and_then(kafka_uuid::decode).filter(|id| !id.is_nil());
         match at_source.get(&topic.name) {
-            None => add(Finding::NotSeen("the source does not have it, or hides it from this user".to_owned())),
-            Some(Err(error)) => add(Finding::NotSeen(format!("the source does not describe it: {error}"))),
+            None => add(Finding::NotSeen(
+                "the source does not have this topic, or this user may not describe it there".to_owned(),
+            )),
+            Some(Err(error)) => add(Finding::NotSeen(format!("the source cannot describe this topic: {error}"))),
             Some(Ok(found)) if id.is_some_and(|id| id != found.id) => {
-                add(Finding::Different("the source has deleted it and created it again".to_owned()));
+                add(Finding::Different("this topic was deleted and created again in the source cluster".to_owned()));
             }
             Some(Ok(found)) => {
                 let is_own = |stop_offset: Option<i64>| topic.state == State::Stopped && stop_offset.is_none();
@@ -242,7 +249,7 @@ async fn catch_up(session: &mut Session<'_>, jobs: &mut [Job]) -> Result<(), Err
         }
         if !has_said {
             session.say([format!(
-                "Waiting for the copy to catch up with the source in {}.",
+                "Waiting for the mirror to catch up with the source in {}.",
                 counted(behind.len(), "partition")
             )]);
             has_said = true;
@@ -310,7 +317,8 @@ fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
     let equal = if hidden.is_empty() {
         "The copy equals the source."
     } else {
-        "The copy equals the source in everything that the source shows."
+        "The copy equals the source in everything that the source shows. The items marked NOT SEEN could not be \
+         compared."
     };
     let equal = verdict.iter().map(|()| equal.to_owned()).collect();
     ([section("Notes:", notes), differences, unknown, hidden, equal].concat(), verdict)

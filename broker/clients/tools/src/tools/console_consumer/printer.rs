@@ -32,7 +32,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
          value.deserializer, headers.deserializer. With schema.registry.url, Avro, Protobuf and JSON Schema are \
          printed as JSON. guess.formats=true guesses the format from the bytes, without a registry.",
     ),
-    value(&["formatter-config"], "file", "Properties file with the keys of --formatter-property."),
+    value(&["formatter-config"], "file", "Properties file with the same settings as --formatter-property."),
     value(&["key-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for keys."),
     value(&["value-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for values."),
     flag(&["enable-systest-events"], "Print shutdown_complete on exit."),

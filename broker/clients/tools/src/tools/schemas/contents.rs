@@ -259,7 +259,7 @@ fn within(amount: usize, limit: usize) -> Result<(), RegistryError> {
     if amount <= limit {
         return Ok(());
     }
-    let message = format!("it has more than {VERSIONS_MAX} versions or {BYTES_MAX} bytes");
+    let message = format!("the registry has more than {VERSIONS_MAX} versions or {BYTES_MAX} bytes");
     Err(RegistryError { status: None, error_code: None, message })
 }
 

@@ -92,8 +92,8 @@ async fn ask(
     let problem = match answers {
         (Ok(by_text), Ok(by_id)) => judge(old, &place.0, there, here, &by_text, &by_id),
         (Err(error), _) | (_, Err(error)) if !matches!(error.status, Some(404 | 422)) => return Err(error),
-        (Err(error), _) => Some(format!("the new registry does not find it by its text: {error}")),
-        (_, Err(error)) => Some(format!("the new registry does not find it by its id: {error}")),
+        (Err(error), _) => Some(format!("the new registry does not find this schema by its text: {error}")),
+        (_, Err(error)) => Some(format!("the new registry does not find this schema by its id: {error}")),
     };
     Ok(problem.map(|problem| line(place, &problem)))
 }
@@ -112,7 +112,7 @@ fn judge(
     let is_twin = there.body == here.body && twin.is_some_and(|twin| twin.body == there.body);
     if number("id") != Some(there.id) && !is_twin {
         return Some(format!(
-            "the new registry finds the id {} by its text, not {}",
+            "a lookup by schema text in the new registry returns the id {}, not {}",
             shown(by_text.get("id")),
             there.id
         ));

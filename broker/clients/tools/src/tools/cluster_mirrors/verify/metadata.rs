@@ -102,7 +102,9 @@ impl<'a> Comparison<'a> {
                     (Err(error), _) => {
                         vec![Finding::NotSeen(format!("cannot read its configs at the source: {error}"))]
                     }
-                    (_, Err(error)) => vec![Finding::NotSeen(format!("cannot read its configs here: {error}"))],
+                    (_, Err(error)) => {
+                        vec![Finding::NotSeen(format!("cannot read its configs in this cluster: {error}"))]
+                    }
                 };
                 self.add(&topic.name, findings);
             }
@@ -123,7 +125,7 @@ impl<'a> Comparison<'a> {
             names.insert(topic.name.as_str());
         }
         if self.settings.acls.is_off() || here.mirrored.is_empty() {
-            let text = "they are not compared, because the mirror does not copy them now";
+            let text = "they are not compared, because the mirror is not copying ACLs now";
             return Ok(vec![Finding::Note(text.to_owned())]);
         }
 
@@ -214,7 +216,12 @@ impl<'a> Comparison<'a> {
                 };
                 let Some(text) = difference(&group.offsets, &here, ends) else { break };
                 if moved.contains(group.name.as_str()) {
-                    self.add(&subject, [Finding::Note(format!("{text}; it has members here, so nothing is copied"))]);
+                    self.add(
+                        &subject,
+                        [Finding::Note(format!(
+                            "{text}; the group has active members in this cluster, so its offsets are not copied"
+                        ))],
+                    );
                     break;
                 }
                 if Instant::now() >= give_up {
@@ -240,7 +247,10 @@ fn difference(source: &Offsets, here: &Offsets, ends: &BTreeMap<&TopicPartition,
         Some((partition, offset_difference(*offset, here.get(partition).copied(), *ends.get(partition)?)?))
     });
     let (partition, text) = behind.next()?;
-    Some(format!("it is behind in {}; its offset in {partition} is {text}", counted(behind.count() + 1, "partition")))
+    Some(format!(
+        "the group is behind in {}; its offset in {partition} is {text}",
+        counted(behind.count() + 1, "partition")
+    ))
 }
 
 /// A group's committed offsets, or the start offsets of a share group.

@@ -200,7 +200,8 @@ impl Sides {
             };
             if stop.is_some() && is_tail_compacted && difference != Difference::Changed {
                 Finding::NotSeen(format!(
-                    "at offset {offset} {what}, but a tombstone from after the cutover may have expired"
+                    "at offset {offset} {what}; this may be harmless, because a tombstone from after the cutover may \
+                     have expired"
                 ))
             } else {
                 Finding::Different(format!("the first difference is at offset {offset}: {what}"))
