@@ -53,14 +53,16 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] MetadataLogError),
     /// The directory holds the metadata of an Apache Kafka.
-    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted; it was left untouched", dir.display())]
+    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted (migrated with \"milena \
+        storage adopt\"); it was left untouched", dir.display())]
     KafkaMetadata {
         /// The metadata log dir.
         dir: std::path::PathBuf,
     },
     /// The metadata log in this directory was written by another node, or by this one with another `directory.id`.
     #[error(
-        "the metadata log belongs to the quorum of {}, and this node is {member}: node.id or directory.id were changed",
+        "the metadata log belongs to the quorum of {}, but this node is {member}, which is not one of these members: \
+         node.id or directory.id were changed",
         list(members)
     )]
     NotAMember {
@@ -274,7 +276,10 @@ impl Controller {
 
         // The response may come from another node.
         let Some(response) = reply(submitted.response) else {
-            tracing::warn!("The active controller returned a response for a different operation");
+            tracing::warn!(
+                "The active controller returned a response for a different operation than the one that this \
+                node requested"
+            );
             return Err(SubmitError::WrongReply);
         };
         Ok(Submitted { response, offset: submitted.offset })

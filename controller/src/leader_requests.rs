@@ -103,7 +103,10 @@ impl Leader {
             match asked {
                 Ok(Answer::VoterChanged(Ok(()))) => continue,
                 Ok(Answer::VoterChanged(Err(refusal))) => {
-                    tracing::info!("The metadata quorum rejected this controller's request: {refusal}");
+                    tracing::info!(
+                        "The metadata quorum rejected this controller's request to become a voter or to \
+                        update its endpoints: {refusal}"
+                    );
                 }
                 _ => {}
             }

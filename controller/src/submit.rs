@@ -27,7 +27,7 @@ pub enum SubmitError {
     #[error("the operation timed out")]
     TimedOut,
     /// Leadership was lost while the operation was under way; whether it happened is unknown.
-    #[error("leadership was lost while the operation was in progress")]
+    #[error("the controller lost the quorum leadership while the operation was in progress")]
     OutcomeUnknown,
     /// Nothing was done: the operation makes more metadata than one entry can hold.
     #[error("the operation would write {bytes} bytes of metadata, more than the limit of {max} for one batch")]
@@ -44,7 +44,7 @@ pub enum SubmitError {
     #[error("the controller has stopped")]
     Stopped,
     /// The reply has the wrong type; whether the operation happened is unknown.
-    #[error("the controller returned a response for a different operation")]
+    #[error("the controller returned a response for a different operation than the requested one")]
     WrongReply,
 }
 

@@ -46,7 +46,7 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     (
         "errors.deadletterqueue.copy.record.enable",
         "Whether a dead-letter record of this share group includes the key and value of the original record, or only \
-         headers with its location.",
+         headers with the location of the original record.",
     ),
     (
         "errors.deadletterqueue.topic.name",
@@ -81,8 +81,8 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ),
     (
         "streams.acceptable.recovery.lag",
-        "Maximum lag, in offsets, of a task's state at which a member still counts as caught up. Members receive the \
-         value with each heartbeat.",
+        "A member counts as caught up on a task if its copy of the task's state lags by at most this many offsets. \
+         Members receive the value with each heartbeat.",
     ),
     (
         "streams.assignment.interval.ms",
@@ -96,7 +96,7 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ("streams.heartbeat.interval.ms", "Time in milliseconds between two heartbeats of a member of this streams group."),
     (
         "streams.initial.rebalance.delay.ms",
-        "Time in milliseconds for which this streams group, while empty, waits for more members before its first assignment.",
+        "Time in milliseconds for which a new or empty streams group waits for more members before it assigns tasks.",
     ),
     ("streams.num.standby.replicas", "Number of standby copies of each task's state in this streams group."),
     (

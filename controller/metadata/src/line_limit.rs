@@ -26,7 +26,8 @@ impl LineLimit {
         if events.len() > left {
             let (count, seconds) = (events.len() - left, WINDOW.as_secs());
             lines.push(format!(
-                "{count} more {name} were not logged. Further ones are suppressed for up to {seconds} seconds"
+                "{count} more {name} were not logged. Further log lines of this kind are suppressed for up to \
+                 {seconds} seconds"
             ));
         }
         lines

@@ -224,11 +224,14 @@ impl<'a> PartitionChange<'a> {
         let (before, wanted_isr) = (self.partition, &self.target_isr);
         let PartitionRegistration { leader, replicas, isr, elr, .. } = after;
         for id in elr {
-            invariant!(!isr.contains(id), "replica {id} is both in sync and eligible");
-            invariant!(replicas.contains(id), "broker {id} is eligible, but is not a replica");
+            invariant!(!isr.contains(id), "replica {id} is both in the ISR and in the ELR (eligible leader replicas)");
+            invariant!(
+                replicas.contains(id),
+                "broker {id} is in the ELR (eligible leader replicas), but is not a replica"
+            );
             invariant!(
                 self.unclean_shutdown_replica != Some(*id),
-                "replica {id} is eligible, but may have lost records"
+                "replica {id} is in the ELR (eligible leader replicas), but may have lost records"
             );
         }
         if !after.has_leader() || *leader == before.leader {
@@ -237,16 +240,20 @@ impl<'a> PartitionChange<'a> {
 
         invariant!(replicas.contains(leader), "the new leader {leader} is not a replica");
         invariant!(isr.contains(leader), "the new leader {leader} is not in the ISR {isr:?}");
-        invariant!(elr.is_empty() || self.keeps_eligible(isr), "the ISR {isr:?} commits without the ELR {elr:?}");
+        invariant!(
+            elr.is_empty() || self.keeps_eligible(isr),
+            "the ISR {isr:?} is large enough to commit records, but the ELR {elr:?} is not empty"
+        );
         let is_unclean = self.election == Election::Unclean || self.fallback.witnessed == Some(*leader);
         invariant!(
             wanted_isr.is_empty() || wanted_isr.contains(leader) || is_unclean,
-            "a clean election prefers {leader} to the in-sync replicas {wanted_isr:?}"
+            "a clean election chose broker {leader} instead of one of the in-sync replicas {wanted_isr:?}"
         );
         let has_all_committed = wanted_isr.contains(leader) || before.is_electable(*leader);
         invariant!(
             has_all_committed || (isr.len() == 1 && elr.is_empty()),
-            "the unclean election of {leader} leaves the ISR {isr:?} and the ELR {elr:?}"
+            "the unclean election of {leader} must leave only the leader in the ISR and an empty ELR, but leaves the \
+             ISR {isr:?} and the ELR {elr:?}"
         );
         Ok(())
     }

@@ -18,8 +18,9 @@ pub const EPOCH_LEAP: i32 = 1_000_000;
 /// How far producer ids and the metadata offset leap. Broker epochs are offsets.
 const ID_LEAP: i64 = 1_000_000_000;
 /// The lost metadata may have had a cut-over, and the copy must not go on after the records of this cluster's producers.
-const MIRROR_IN_DOUBT: &str = "The metadata was recovered, and may be missing a cutover of this topic. If the topic \
-    was cut over, run --stop with --force, and never --recover. Otherwise run --resume.";
+const MIRROR_IN_DOUBT: &str = "The cluster metadata was recovered from a copy that may be outdated, so it may not show \
+    that this topic was cut over. If the topic was cut over, run --stop with --force, and never --recover. Otherwise \
+    run --resume.";
 
 /// A topic and the index of a partition.
 pub type Name = (Arc<str>, i32);

@@ -151,7 +151,8 @@ impl Batch {
         if bytes > DECISION_BYTES_MAX {
             // The controller does not wait for the answers to its own operations.
             tracing::warn!(
-                "Rejected an operation that is too large: {} metadata records in {bytes} bytes",
+                "Rejected an operation that is too large for one batch of the metadata log: {} metadata records in \
+                 {bytes} bytes",
                 records.len()
             );
             answer(to, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));

@@ -120,7 +120,7 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
     }
 
     let operation = Encoded::new(&request.operation).map_err(|error| {
-        tracing::error!("Cannot send an operation to the active controller: {error}");
+        tracing::error!("Cannot send an operation on the cluster metadata to the active controller: {error}");
         SubmitError::OutcomeUnknown
     })?;
     // A connection may take long to open, and the leader must not decide what the asker has given up by then.
@@ -129,7 +129,10 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
         Ok(Answer::Submitted(outcome)) => outcome,
         Ok(Answer::Refused(reason)) => {
             // It may be starting or stopping.
-            tracing::info!("The active controller, node {}, rejected an operation: {reason}", leader.id);
+            tracing::info!(
+                "The active controller, node {}, rejected an operation on the cluster metadata: {reason}",
+                leader.id
+            );
             Err(SubmitError::OutcomeUnknown)
         }
         Err(LinkError::Broken(error)) if error.kind() == io::ErrorKind::InvalidData => {

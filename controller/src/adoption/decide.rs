@@ -88,7 +88,10 @@ impl Situation<'_> {
 
         let chosen = winner.checked.filter(|(source, _)| *source == winner.node.id);
         let Some((_, digest)) = chosen else {
-            let waiting = [(winner.node.id, "it has the newest metadata, but has not offered it yet".to_owned())];
+            let waiting = [(
+                winner.node.id,
+                "it has the newest metadata, but has not offered it to the other nodes yet".to_owned(),
+            )];
             return if winner.node.id == me { Step::Propose } else { Step::Wait(waiting.into()) };
         };
         if own.checked != chosen {
@@ -101,7 +104,7 @@ impl Situation<'_> {
         };
         let unmarked = behind(
             &|note| note.marked == Some(digest),
-            "it has not yet protected its directories against Apache Kafka",
+            "it has not yet marked its log dirs so that Apache Kafka cannot start on them",
         );
         if !voters.contains(&me) {
             let may_mark = own.marked != Some(digest) && winner.marked == Some(digest);
@@ -109,7 +112,7 @@ impl Situation<'_> {
             return if may_mark { Step::Mark } else { Step::Wait(waiting.into()) };
         }
         if own.marked != Some(digest) {
-            let unchecked = behind(&|note| note.checked == chosen, "it has not passed its checks yet");
+            let unchecked = behind(&|note| note.checked == chosen, "it has not passed its migration checks yet");
             return if unchecked.is_empty() { Step::Mark } else { Step::Wait(unchecked) };
         }
         if unmarked.is_empty() { Step::Finish } else { Step::Wait(unmarked) }
@@ -160,7 +163,7 @@ impl Situation<'_> {
             (Some(Heard::Kafka { .. }), Direction::Adoption) | (Some(Heard::Milena { .. }), Direction::Release)
                 if self.gone.contains(&id) =>
             {
-                Some("it is listed as gone, but is still running".to_owned())
+                Some("it is listed as gone (--gone), but is still running".to_owned())
             }
             _ if self.gone.contains(&id) => None,
             (Some(Heard::Note(note)), direction) if note.direction == direction => None,
@@ -188,8 +191,9 @@ impl Situation<'_> {
     }
 }
 
-const NOT_ADOPTED: &str = "the controllers belong to a cluster that was created by Milena, not migrated from these \
-    directories. Correct the controller addresses, or set log.dirs to new directories to join that cluster";
+const NOT_ADOPTED: &str = "the controllers belong to a cluster that was created by Milena, not migrated from the Kafka \
+    data in this node's log dirs. Correct the controller addresses. To join that cluster instead, set log.dirs to new \
+    directories";
 
 fn too_few(counted: &[i32], needed: usize) -> String {
     format!(

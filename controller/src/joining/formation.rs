@@ -27,8 +27,8 @@ const SAY_AGAIN: Duration = Duration::from_secs(10);
 
 /// Why a node forms no cluster with others that are new.
 const LOST: &str = "the log dirs contain partitions, but the metadata log that describes them is missing, and no other \
-    controller has it. Restore the log dir with the metadata log on one of the controllers, or set log.dirs to new \
-    directories and keep the current ones";
+    controller has it. Restore the log dir with the metadata log on one of the controllers, or start without the old \
+    data: set log.dirs to new directories, and do not delete the current ones";
 
 /// How to begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

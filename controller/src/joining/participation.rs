@@ -47,9 +47,10 @@ impl Part {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartError {
     #[error(
-        "node {other} belongs to a cluster that was formed without this node, or that this node left in a recovery. \
-         Stop node {other}. To grow this node into a cluster, start it first, and then start the other nodes with new \
-         log dirs. Keep their current log dirs if clients have written to them"
+        "node {other} belongs to a cluster that was formed without this node, or that this node left through \"milena \
+         storage recover\". Stop node {other}. To build a cluster from this node's data, start this node first, and \
+         then start the other nodes with new log dirs. Do not delete their current log dirs if clients have written to \
+         them"
     )]
     Stranger { other: i32 },
     #[error(
@@ -59,8 +60,9 @@ pub(crate) enum PartError {
     )]
     Unformatted { address: String },
     #[error(
-        "the metadata log was quarantined, and controller.quorum.voters lists no other controller that could have a \
-         copy. Add the other controllers to that setting, or move the log back from {SET_ASIDE_DIRECTORY}"
+        "the metadata log was quarantined (moved to another directory), and controller.quorum.voters lists no other \
+         controller that could have a copy. Add the other controllers to that setting, or move the log back from \
+         {SET_ASIDE_DIRECTORY}"
     )]
     SetAside,
     #[error("{member} is not a member of the metadata quorum {members:?}")]

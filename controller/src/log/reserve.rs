@@ -77,9 +77,9 @@ impl Reserve {
         }
         if !self.room.0.swap(true, Ordering::AcqRel) {
             tracing::error!(
-                "The disk of the metadata log is full, and the log is using its reserved space. New topics are \
-                 rejected; deletions and config changes still work. Free disk space: the node stops when the reserve \
-                 is used up"
+                "The disk of the metadata log is full, and the log is using the space that it had reserved for this \
+                 case. New topics are rejected; deletions and config changes still work. Free disk space: the node \
+                 stops when the reserve is used up"
             );
         }
         self.cut(disk, self.bytes.saturating_sub(bytes.next_multiple_of(PIECE_BYTES)));

@@ -98,7 +98,11 @@ impl View {
                     (None, None) => true,
                 };
                 if !follows {
-                    return Err(format!("entry {} follows entry {:?}", entry.id.index, self.last()));
+                    return Err(format!(
+                        "the log entries are out of order: entry {} follows entry {:?}",
+                        entry.id.index,
+                        self.last()
+                    ));
                 }
                 self.entries.push_back(entry);
             }
@@ -126,7 +130,7 @@ impl View {
     pub(crate) fn check(&self) -> Result<(), String> {
         match (self.marks.purged, self.entries.front()) {
             (Some(purged), Some(first)) if first.id.index != purged.index + 1 => {
-                Err(format!("the entries between {} and {} are missing", purged.index, first.id.index))
+                Err(format!("the log entries between {} and {} are missing", purged.index, first.id.index))
             }
             _ => Ok(()),
         }

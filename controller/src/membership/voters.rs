@@ -226,7 +226,7 @@ pub(crate) fn check_next_voters(
     invariant!(after.contains(&leader) || !before.contains(&leader), "the leader {leader} removes itself");
     for added in after.difference(before) {
         let votes = after.iter().filter(|voter| voter.id == added.id).count();
-        invariant!(votes == 1, "node {} has {votes} votes in {after:?}", added.id);
+        invariant!(votes == 1, "node {} would have {votes} votes in the voter set {after:?}", added.id);
     }
     Ok(())
 }

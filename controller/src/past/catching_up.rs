@@ -59,7 +59,8 @@ impl CatchingUp {
         let dir = self.file.parent().unwrap_or(&self.file);
         if let Err(error) = self.disk.remove_file(&self.file).and_then(|()| self.disk.sync_dir(dir)) {
             tracing::warn!(
-                "Cannot remove {}, so this node will catch up with the metadata quorum again after a restart: {error}",
+                "Cannot remove {}, the file that marks this node as still catching up. After a restart, this node will \
+                 catch up with the metadata quorum again: {error}",
                 self.file.display()
             );
         }

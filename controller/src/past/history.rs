@@ -21,7 +21,7 @@ const CHECKED_BYTES: usize = 4096;
 
 /// Why a leader refuses a broker.
 pub(crate) const CONTRADICTED: &str = "its metadata conflicts with that of the active controller, which was probably \
-    restored from a backup. The broker adopts the controller's metadata when it restarts";
+    restored from a backup. When the broker restarts, it replaces its own metadata with the controller's";
 
 /// The end of a metadata log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

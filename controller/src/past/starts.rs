@@ -183,7 +183,11 @@ impl Starts {
                     match (known.refused.replace(start.id) == Some(start.id), start.number) {
                         (true, _) => {}
                         // The refusal tells the node of its earlier starts, and it connects again.
-                        (false, 1) => tracing::info!("Node {} has a new disk with its old directory.id", node.id),
+                        (false, 1) => tracing::info!(
+                            "Node {} has a new disk with its old directory.id, and must catch \
+                            up with the metadata quorum",
+                            node.id
+                        ),
                         (false, _) => tracing::error!("Node {} is refused: {older}", node.id),
                     }
                     return Err(older);
@@ -273,8 +277,8 @@ impl Starts {
             if state.is_new {
                 if let Some(Err(error)) = state.catching_up.as_ref().map(|catching_up| catching_up.begin()) {
                     tracing::warn!(
-                        "Cannot record on disk that this node must catch up, so the other controllers still refuse it: \
-                         {error}"
+                        "Cannot record on disk that this node must catch up with the metadata quorum. The other \
+                         controllers refuse this node until that is recorded: {error}"
                     );
                     return true;
                 }
@@ -342,8 +346,8 @@ impl Starts {
                 }
             }
             Err(error) => tracing::warn!(
-                "{} cannot be written: {error}. The controller needs this file to detect an outdated copy of a disk. \
-                 Check the free space and the file's owner",
+                "{} cannot be written: {error}. The controller needs this file to detect a node that starts from an \
+                 outdated copy of its disk. Check the free space and the file's owner",
                 self.file.display()
             ),
         }

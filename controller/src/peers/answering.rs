@@ -287,7 +287,7 @@ pub(super) async fn answer_message(
         Some(Request::Reverse) => None,
         Some(request) => Some(answering.answer(request, *answered_at).await),
         // A closed connection would look like the end of this process.
-        None => Some(Answer::Refused("its release does not support this request".to_owned())),
+        None => Some(Answer::Refused("that controller's Milena release does not support this request".to_owned())),
     };
     *answered_at = Instant::now();
     answer
@@ -367,7 +367,9 @@ mod tests {
         let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 1 };
         let image = MetadataImage::from_records(&[Record::FeatureLevel(level)], 1, 1);
         let peers = Peers::on_empty_disk(&config, Arc::new(Published::new(Arc::new(image))));
-        assert!(refusal(&peers, &hello(2, 1, None)).unwrap().contains("node 2 supports 0 to 0. Upgrade"));
+        assert!(
+            refusal(&peers, &hello(2, 1, None)).unwrap().contains("node 2 supports only the levels 0 to 0. Upgrade")
+        );
         assert_eq!(refusal(&peers, &Hello { profile: peers.profile.clone(), ..hello(2, 1, None) }), None);
 
         config.cluster_id = None;

@@ -64,7 +64,7 @@ pub(crate) fn check_disk(meant: NodeId, welcome: &Welcome) -> Result<(), LinkErr
         return Ok(());
     }
     Err(LinkError::NotSent(format!(
-        "node {} has a different disk (directory.id) than the quorum member with that id",
+        "node {} has a different disk (directory.id) than the metadata quorum has recorded for that node id",
         meant.id
     )))
 }
@@ -97,7 +97,8 @@ impl Link {
         let not_sent = |error: String| LinkError::NotSent(error);
         let start = peers.starts.tell().await;
         let (stream, answer) = Self::say(peers, host, port, &Self::hello(peers, to, start)).await?;
-        let answer = answer.ok_or_else(|| not_sent(format!("{host}:{port} is not a controller of this release")))?;
+        let answer =
+            answer.ok_or_else(|| not_sent(format!("{host}:{port} is not a controller of this release of Milena")))?;
         let welcome = match answer {
             Ok(welcome) => welcome,
             Err(Refusal { reason, newest, is_contradicted }) => {
@@ -109,7 +110,9 @@ impl Link {
                 {
                     // The next greeting names a later start. Until it gets through, no refusal may end this node.
                     peers.refusals.withdraw(&format!("{host}:{port}"));
-                    return Err(not_sent(format!("the node at {host}:{port} does not know yet that this disk is new")));
+                    return Err(not_sent(format!(
+                        "the node at {host}:{port} does not know yet that this node has a new disk"
+                    )));
                 }
                 peers.refusals.note(&format!("{host}:{port}"), &reason);
                 return Err(not_sent(format!("the node at {host}:{port} refuses this node: {reason}")));

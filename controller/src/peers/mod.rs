@@ -221,8 +221,9 @@ impl Peers {
         let (ours, theirs) = (self.founder()?, founder?);
         (ours != theirs).then(|| {
             format!(
-                "nodes {other} and {me} belong to two different clusters with the same id: the clusters were created \
-                 separately, or one was recovered without the other node. {HOW_TO_JOIN}"
+                "nodes {other} and {me} belong to two different clusters with the same id: either the clusters were \
+                 created separately, or \"milena storage recover\" rebuilt the quorum of one node without the other \
+                 node. {HOW_TO_JOIN}"
             )
         })
     }

@@ -68,10 +68,16 @@ impl Profile {
     pub(super) fn lacks(&self, node_id: i32, features: &FeaturesImage) -> Option<String> {
         let outside = |name: &str, (min, max): (i16, i16)| {
             let level = features.level(name);
-            let advice =
-                if level > max { "Upgrade that node" } else { "Raise the level with an earlier release first" };
+            let advice = if level > max {
+                "Upgrade that node"
+            } else {
+                "First run an earlier Milena release, and raise the feature level with kafka-features.sh"
+            };
             (!(min..=max).contains(&level)).then(|| {
-                format!("the cluster has {name} {level}, and node {node_id} supports {min} to {max}. {advice}")
+                format!(
+                    "the cluster uses the feature {name} at level {level}, but node {node_id} supports only the \
+                    levels {min} to {max}. {advice}"
+                )
             })
         };
         outside(MILENA_VERSION, self.levels).or_else(|| {

@@ -242,10 +242,10 @@ fn contradicting(node: &RaftNode, leader: Vote, ids: impl Iterator<Item = LogId>
     }
     if node.peers.is_news(leader.node.id, REASON) {
         tracing::error!(
-            "This node does not follow controller {}: {REASON}. A controller with an outdated copy of its disk \
-             probably voted in the election. If a majority of the controllers is running without this node, run \
-             \"milena storage recover --join\" on this node. Otherwise see \"Backups and copies of a disk\" in \
-             docs/recovery.md",
+            "This node does not follow controller {}: {REASON}. The likely cause is that a controller was started from \
+             an outdated copy of its disk and voted in the last election. If the other running controllers form a \
+             majority, run \"milena storage recover --join\" on this node. Otherwise see \"Backups and copies of a \
+             disk\" in docs/recovery.md",
             leader.node.id
         );
     }

@@ -54,7 +54,8 @@ impl RaftNode {
             }
             (Role::Observer, true) => {
                 return Answer::Refused(format!(
-                    "controller.quorum.voters of the active controller lists node {}, which is not a controller",
+                    "controller.quorum.voters of the active controller lists node {}, which is not a controller (see \
+                     its process.roles)",
                     newcomer.id
                 ));
             }

@@ -292,8 +292,10 @@ fn check_level(image: &MetadataImage) -> io::Result<()> {
     if level <= MILENA_VERSION_MAX {
         return Ok(());
     }
-    let supported = format!("this release supports 0 to {MILENA_VERSION_MAX}");
-    Err(io::Error::other(format!("the cluster has {MILENA_VERSION} {level}, and {supported}. Upgrade this node")))
+    Err(io::Error::other(format!(
+        "the cluster uses the feature {MILENA_VERSION} at level {level}, but this node's \
+         Milena release supports only the levels 0 to {MILENA_VERSION_MAX}. Upgrade this node"
+    )))
 }
 
 fn is_full(error: &io::Error) -> bool {

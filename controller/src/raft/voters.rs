@@ -105,7 +105,7 @@ impl RaftNode {
                 Answer::VoterChanged(Ok(()))
             }
             Err(error) => {
-                tracing::warn!("A change of the voters was not completed: {error}");
+                tracing::warn!("A change of the voters of the metadata quorum was not completed: {error}");
                 Answer::NotLeader { leader: self.watch().leader() }
             }
         }

@@ -162,7 +162,7 @@ impl JvmOptions {
             } else if let Some((path, syntax)) = argument_file.or(options_file) {
                 let failed = |reason: String| OptionsError { option: word.clone(), reason };
                 if files_deep == FILES_DEEP_MAX {
-                    return Err(failed("the files are nested too deeply".to_owned()));
+                    return Err(failed("the option files include each other too many levels deep".to_owned()));
                 }
                 let bytes = fs::read(path).map_err(|error| failed(error.to_string()))?;
                 self.take(words::of_java(&String::from_utf8_lossy(&bytes), syntax), files_deep + 1)?;
@@ -181,7 +181,7 @@ fn security_file(path: &str) -> Result<Properties, OptionsError> {
     let bytes = fs::read(path).map_err(|error| failed(error.to_string()))?;
     let properties = properties::parse(&bytes).map_err(|error| failed(error.to_string()))?;
     if properties.contains_key("include") {
-        return Err(failed("it includes another file; put all properties into one".to_owned()));
+        return Err(failed("it includes another file; put all properties into one file".to_owned()));
     }
     Ok(properties)
 }

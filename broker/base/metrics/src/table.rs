@@ -108,8 +108,8 @@ metrics! {
         "Appends that failed because of invalid records, a wrong sequence number or too few replicas.";
     FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalFetchRequestsPerSec" "Count")
-        "Partitions in Fetch requests. An idle partition is counted up to 5 seconds late, or never if its fetch \
-         session ends.";
+        "Partitions in Fetch requests. A partition without new records may be counted up to 5 seconds late, and is not \
+         counted if its fetch session ends first.";
     FAILED_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedFetchRequestsPerSec" "Count")
         "Partitions in Fetch requests that failed with a storage error.";
@@ -230,10 +230,11 @@ metrics! {
     SCRUB_BYTES: Counter "milena_scrub_read_bytes_total" []
         "Bytes read by scrubs (integrity checks), repairs and checks of old logs.";
     UNSOUND_PARTITIONS: Gauge "milena_unsound_partitions" []
-        "Partitions that are corrupt on this broker, or that it leads and whose replicas or remote storage are corrupt \
-         or differ.";
+        "Partitions that are corrupt on this broker. The leader also counts a partition if another replica or the copy \
+         in remote storage is corrupt or has different records.";
     VERIFIED: Gauge "milena_partition_verified_timestamp_seconds" [topic partition]
-        "When the leader last found all replicas of a partition equal. Absent until the first time.";
+        "When the leader last verified that all replicas of a partition have the same records. Absent until the first \
+         such check.";
     SYNC_DURATION: Histogram "milena_log_dir_sync_duration_seconds" [path]
         "Time to sync one log to disk.";
     CLEANER_BUFFER: Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []
@@ -241,19 +242,19 @@ metrics! {
         "Utilization of the cleaner's key table in the last compaction.";
     CLEANER_RECOPY: Gauge "kafka_log_logcleaner_cleaner_recopy_percent" []
         ("kafka.log:type=LogCleaner,name=cleaner-recopy-percent" "Value")
-        "Share of the bytes that the last compaction kept.";
+        "Fraction of the log's bytes that the last compaction kept.";
     CLEANER_TIME: Gauge "kafka_log_logcleaner_max_clean_time_secs" []
         ("kafka.log:type=LogCleaner,name=max-clean-time-secs" "Value")
         "Duration of the last compaction in seconds.";
     CLEANER_DELAY: Gauge "kafka_log_logcleaner_max_compaction_delay_secs" []
         ("kafka.log:type=LogCleaner,name=max-compaction-delay-secs" "Value")
-        "Seconds by which max.compaction.lag.ms is exceeded.";
+        "Seconds by which compaction is overdue according to max.compaction.lag.ms.";
     CLEANER_DEAD_THREADS: Gauge "kafka_log_logcleaner_deadthreadcount" []
         ("kafka.log:type=LogCleaner,name=DeadThreadCount" "Value")
         "Threads of the cleaner that have died.";
     CLEANER_DIRTY: Gauge "kafka_log_logcleanermanager_max_dirty_percent" []
         ("kafka.log:type=LogCleanerManager,name=max-dirty-percent" "Value")
-        "Highest dirty (not yet compacted) share of any log.";
+        "Highest dirty ratio of any log: the fraction of the log that is not compacted yet.";
     CLEANER_PAUSE: Gauge "kafka_log_logcleanermanager_time_since_last_run_ms" []
         ("kafka.log:type=LogCleanerManager,name=time-since-last-run-ms" "Value")
         "Milliseconds since the cleaner last looked for a log to compact.";
@@ -329,7 +330,7 @@ metrics! {
         "Brokers that are fenced.";
     UNCLEAN_ELECTIONS: Counter "kafka_controller_controllerstats_uncleanleaderelections_total" []
         ("kafka.controller:type=ControllerStats,name=UncleanLeaderElectionsPerSec" "Count")
-        "Elections of a replica that was neither in sync nor eligible.";
+        "Unclean leader elections: the new leader was neither in sync nor an eligible leader replica (ELR).";
 
     // The metadata quorum.
     RAFT_STATE: Gauge "kafka_server_raftmetrics_current_state" []
@@ -411,27 +412,28 @@ metrics! {
         "Records that cannot be written to their dead-letter topic. `milena doctor` shows the cause.";
     SHARE_IN_FLIGHT: Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" [group topic partition]
         ("kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount" "Value")
-        "Offsets from the start offset of a share group to the last delivered offset.";
+        "Number of offsets between a share group's start offset and the last offset delivered to the group.";
     SHARE_IN_FLIGHT_RANGES: Gauge "kafka_server_sharepartitionmetrics_inflightbatchcount" [group topic partition]
         ("kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount" "Value")
-        "Offset ranges in which the leader tracks the in-flight records of a share group.";
+        "Number of offset ranges that the partition leader uses to track the in-flight records of a share group.";
 
     // Mirrors. A cluster without a mirror has none of these series.
     MIRROR_TOPICS: Gauge "milena_mirror_topics" [mirror state]
-        "Topics of a mirror in this state. Every broker reports the same number.";
+        "Number of a mirror's topics in each state. Every broker reports the same number.";
     MIRROR_TROUBLES: Gauge "milena_mirror_troubles" [mirror]
         "Current errors that keep this broker from copying from the source cluster. `milena doctor` lists them.";
     MIRROR_NOT_SEEN: Gauge "milena_mirror_not_seen" [mirror subject]
-        "Topics, groups or lists that this broker could not compare with the source: `records`, `groups`, `configs` or \
-         `acls`.";
+        "Items that this broker could not compare with the source cluster. The label `subject` is their kind: \
+         `records`, `groups`, `configs` or `acls`.";
     MIRROR_UNKNOWN_LAG: Gauge "milena_mirror_unknown_lag_partitions" [mirror]
-        "Partitions that this broker leads and should copy, and whose lag is unknown.";
+        "Mirrored partitions that this broker leads and whose lag behind the source cluster is unknown.";
     MIRROR_LAG_RECORDS: Gauge "milena_mirror_lag_records" [mirror topic]
         "Lag of a mirrored topic in offsets, in the partitions that this broker leads; absent if any lag is unknown.";
     MIRROR_LAG_SECONDS: Gauge "milena_mirror_lag_seconds" [mirror topic]
         "Largest lag in seconds among the mirrored partitions that this broker leads; absent if any lag is unknown.";
     MIRROR_LATE_RECORDS: Gauge "milena_mirror_late_records" [mirror topic]
-        "Offsets that the source received after the cutover, in the partitions that this broker leads.";
+        "Records that were written to the source cluster after the cutover, counted in offsets, for the partitions \
+         that this broker leads.";
     MIRROR_PARTITION_LAG_RECORDS: Gauge "milena_mirror_partition_lag_records" [mirror topic partition]
         "Lag of one mirrored partition in offsets, with `metrics.partitions=all`; absent if unknown.";
     MIRROR_PARTITION_LAG_SECONDS: Gauge "milena_mirror_partition_lag_seconds" [mirror topic partition]
@@ -441,14 +443,14 @@ metrics! {
     REGISTRY_AVAILABLE: Gauge "milena_schema_registry_available" []
         "1 if the registry has loaded its topic and can read it.";
     REGISTRY_READ_ONLY: Gauge "milena_schema_registry_read_only" []
-        "1 if the registry rejects changes or new ids because of its topic or another writer. `milena doctor` shows \
-         why.";
+        "1 if the schema registry rejects changes or new schema ids, because its topic has a problem or another \
+         program writes to that topic. `milena doctor` shows why.";
     REGISTRY_SUBJECTS: Gauge "milena_schema_registry_subjects" []
         "Subjects in the registry.";
     REGISTRY_SCHEMAS: Gauge "milena_schema_registry_schemas" []
         "Schemas in the registry.";
     REGISTRY_SKIPPED: Gauge "milena_schema_registry_skipped_records" [reason]
-        "Records that the registry has skipped in its topic: `unknown_key` or `bad`.";
+        "Records in the schema registry's topic that the registry has skipped, by reason: `unknown_key` or `bad`.";
     REGISTRY_CONFLICTS: Gauge "milena_schema_registry_conflicts" []
         "Schema ids that are assigned to more than one schema.";
     REGISTRY_STORED: Gauge "milena_schema_registry_stored_bytes" []
@@ -480,13 +482,14 @@ metrics! {
     GROUP_MEMBERS: Gauge "kafka_consumergroup_members" [consumergroup]
         "Members of a group.";
     GROUP_OFFSET: Gauge "kafka_consumergroup_current_offset" [consumergroup topic partition]
-        "Committed offset of a group. For a share group: its start offset plus the finished records above it.";
+        "Committed offset of a group. For a share group, the value is its start offset plus the number of later \
+         records that it has finished processing.";
     GROUP_LAG: Gauge "kafka_consumergroup_lag" [consumergroup topic partition]
-        "Offsets from a group's committed offset to the high watermark; absent if unknown.";
+        "Lag of a group in a partition: the high watermark minus the committed offset; absent if unknown.";
     GROUP_LAG_SUM: Gauge "kafka_consumergroup_lag_sum" [consumergroup topic]
         "Lag of a group in a topic; absent if the lag of any partition is unknown.";
     DROPPED_SERIES: Gauge "milena_dropped_series" []
-        "Series that this scrape has left out because of a limit.";
+        "Series that this scrape has left out because of the limit on the number of series for groups.";
 
     // The process.
     BROKER_STATE: Gauge "kafka_server_kafkaserver_brokerstate" []

@@ -69,7 +69,7 @@ fn redirect(response: &Response<Vec<u8>>) -> String {
     let location = response.headers().get("Location").and_then(|location| location.to_str().ok());
     let target = location.and_then(|location| location.split('?').next()).unwrap_or("another address");
     format!(
-        "it redirects to {target} ({}), and redirects are not followed; configure the final address",
+        "the identity provider redirects to {target} ({}), and redirects are not followed; configure the final address",
         response.status()
     )
 }

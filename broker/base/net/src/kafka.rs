@@ -28,7 +28,7 @@ pub enum RequestError {
     #[error(transparent)]
     Broken(#[from] io::Error),
     /// The answer has another correlation id.
-    #[error("The node responded to a different request")]
+    #[error("The node responded to a different request than the one that was sent")]
     OtherAnswer,
     /// The answer is malformed, or would take too much memory.
     #[error("The response cannot be read: {0}")]

@@ -80,7 +80,7 @@ impl AzureConfig {
             (Some(key), _) => {
                 let key = AzureAccessKey::try_new(key).ok().filter(|_| self.account.is_some());
                 key.map(AzureCredential::AccessKey)
-                    .ok_or("the key for Azure must be Base64, and needs the account's name")
+                    .ok_or("the Azure account key must be Base64, and the storage account's name must be set too")
             }
             (None, Some(token)) => {
                 let pairs = split_sas(token).ok().filter(|pairs| pairs.iter().any(|(name, _)| name == "sig"));
@@ -124,7 +124,9 @@ impl AzureConfig {
     fn application(&self, proof: Form) -> Result<AzureCredentialProvider, StoreError> {
         let tenant = self.variable("AZURE_TENANT_ID").filter(|tenant| is_plain(tenant));
         let Some((tenant, client)) = tenant.zip(self.variable("AZURE_CLIENT_ID")) else {
-            return Err(Failure::Denied.because("the identity for Azure needs AZURE_TENANT_ID and AZURE_CLIENT_ID"));
+            return Err(
+                Failure::Denied.because("logging in with an Azure identity needs AZURE_TENANT_ID and AZURE_CLIENT_ID")
+            );
         };
         let scope = format!("{RESOURCE}/.default");
         let form = encoded(&[("grant_type", "client_credentials"), ("client_id", client), ("scope", &scope)]);
@@ -155,7 +157,8 @@ impl AzureConfig {
     fn tokens(&self, request: ureq::http::request::Builder, form: Form) -> Result<AzureCredentialProvider, StoreError> {
         // A token opens every storage account that the identity may use.
         if !is_confidential(&self.url()?) {
-            return Err(Failure::Denied.because("an identity for Azure needs an endpoint that begins with https://"));
+            return Err(Failure::Denied
+                .because("logging in with an Azure identity needs an endpoint that begins with https://"));
         }
         let request = request.body(()).map_err(|error| Failure::Other.because(error))?;
         let http = Http::to(request.uri(), &self.jvm)?;

@@ -168,8 +168,8 @@ fn provider_of(text: &str) -> Result<GcpCredentialProvider, StoreError> {
     };
     provider.ok_or_else(|| {
         Failure::Denied.because(
-            "the credentials for Google must be JSON with a valid key of the type service_account, or with an \
-             access_token",
+            "the credentials for Google must be JSON that contains either a valid key of the type service_account or \
+             an access_token",
         )
     })
 }

@@ -115,12 +115,13 @@ impl Signer {
             (Key::OfNode(node), Some(_)) => node.current()?,
             (Key::OfNode(_), None) => {
                 return Err(format!(
-                    "the node's credentials are used only for MSK hosts: set {KEY_ID} and {SECRET_KEY}"
+                    "the node's own AWS credentials are used only for MSK hosts, and this host is not an Amazon MSK \
+                     host: set {KEY_ID} and {SECRET_KEY}"
                 ));
             }
         };
         let region = self.region.as_deref().or(region_of(&host));
-        let region = region.ok_or_else(|| format!("the host name contains no region: set {REGION}"))?;
+        let region = region.ok_or_else(|| format!("the host name contains no AWS region: set {REGION}"))?;
         let now = jiff::Timestamp::from_millisecond(now_ms).map_err(|error| error.to_string())?;
 
         let url = signed_url(&key, region, &now.strftime("%Y%m%dT%H%M%SZ").to_string());

@@ -171,8 +171,8 @@ impl Modules {
         let known = Mechanism::ALL.map(Mechanism::login_module);
         match modules.iter().find(|module| !known.contains(&module.class.as_str())) {
             Some(Module { class, .. }) => Err(ConfigError(format!(
-                "the login module {class} is not supported: only Krb5LoginModule and Kafka's own for PLAIN, SCRAM and \
-                 OAUTHBEARER are"
+                "the login module {class} is not supported: use Krb5LoginModule, or Kafka's own login module for \
+                 PLAIN, SCRAM or OAUTHBEARER"
             ))),
             None => Ok(Some(Self(modules, jvm.clone()))),
         }

@@ -42,7 +42,9 @@ pub(crate) fn check_mechanism(mechanism: Mechanism, jvm: &JvmOptions) -> Result<
     let properties = jvm.security_properties().map_err(|error| ConfigError(error.to_string()))?;
     let name = mechanism.name();
     if properties.get(DISABLED_MECHANISMS).is_some_and(|disabled| disabled.contains(&name)) {
-        return Err(ConfigError(format!("{name} is disabled by {DISABLED_MECHANISMS} of -Djava.security.properties")));
+        return Err(ConfigError(format!(
+            "the SASL mechanism {name} is disabled by {DISABLED_MECHANISMS} in the file of -Djava.security.properties"
+        )));
     }
     Ok(())
 }

@@ -68,7 +68,9 @@ fn certified(KeyEntry { key, chain }: KeyEntry) -> Result<Arc<CertifiedKey>, Err
     algorithms::key_of(&certificate).map_err(|fault| format!("the certificate of {name} {fault}"))?;
     let signing = signing_key(&key, &public.subject_public_key.data).ok_or_else(|| {
         let kinds = "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
-        format!("the private key of {name} must belong to its certificate, and be {kinds}; {NEW_KEY}")
+        format!(
+            "the private key of {name} must belong to its certificate, and be of a supported type: {kinds}; {NEW_KEY}"
+        )
     })?;
     if signing.public_key().is_some_and(|own| own.as_ref() != public.raw) {
         return Err(format!("the private key does not belong to the certificate of {name}").into());

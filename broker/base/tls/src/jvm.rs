@@ -126,7 +126,9 @@ impl Settings {
         settings.cipher_suites.retain(|suite| settings.versions.contains(&suite.version()));
         settings.versions.retain(|version| settings.cipher_suites.iter().any(|suite| suite.version() == *version));
         if settings.versions.is_empty() {
-            return Err("the JVM options leave no protocol with a cipher suite that is supported".into());
+            return Err("the JVM options leave no protocol usable: they disable every supported combination of TLS \
+                version and cipher suite"
+                .into());
         }
         settings.check_handshake_options(jvm, role)?;
         Ok(settings)
@@ -163,7 +165,8 @@ impl Settings {
                 if !is_unused(&words) =>
             {
                 return Err(format!(
-                    "\"{item}\" in {property} of -Djava.security.properties is not supported: it cannot be disabled"
+                    "\"{item}\" in {property} of -Djava.security.properties is not supported: it cannot be disabled in \
+                     Milena"
                 )
                 .into());
             }
@@ -196,7 +199,7 @@ impl Settings {
             ] {
                 let name = format!("{prefix}{name}");
                 if jvm.get(&name).and_then(|value| value.parse::<usize>().ok()).is_some_and(|it| it < limit) {
-                    return Err(unsupported(&name, &format!("the limit cannot be lower than {limit}")));
+                    return Err(unsupported(&name, &format!("its value cannot be lower than {limit}")));
                 }
             }
         }
@@ -221,7 +224,7 @@ fn truststore(jvm: &JvmOptions) -> Result<Option<Source>, Error> {
     let value = |name| jvm.get(name).filter(|value| !value.is_empty());
     let kind = value("javax.net.ssl.trustStoreType").unwrap_or("JKS").to_uppercase();
     if !["JKS", "PKCS12"].contains(&kind.as_str()) {
-        return Err(unsupported("javax.net.ssl.trustStoreType", "the types are JKS and PKCS12"));
+        return Err(unsupported("javax.net.ssl.trustStoreType", "the supported truststore types are JKS and PKCS12"));
     }
     Ok(jvm.path("javax.net.ssl.trustStore").map(|path| Source::File {
         path: path.into(),

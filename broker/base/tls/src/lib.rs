@@ -54,8 +54,9 @@ impl From<rustls::Error> for Error {
                 "the peer does not speak TLS".to_owned()
             }
             rustls::Error::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
-                "the client connects to a host name that is malformed or ends in a label of digits, which is not \
-                 supported; use another name or the address in advertised.listeners and bootstrap.servers"
+                "the client connects to a host name that is malformed or ends in a label of digits (such as kafka.1), \
+                 which is not supported; put another host name or the IP address in advertised.listeners and \
+                 bootstrap.servers"
                     .to_owned()
             }
             other => other.to_string(),

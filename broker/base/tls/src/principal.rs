@@ -62,7 +62,7 @@ impl PrincipalRules {
 
     fn name(&self, subject: &str) -> Result<String, Error> {
         // A pattern that gives up must not pass the decision to a later rule.
-        let failed = |error| Error::from(format!("A rule cannot be applied to {subject}: {error}"));
+        let failed = |error| Error::from(format!("A principal mapping rule cannot be applied to {subject}: {error}"));
         for rule in &self.0 {
             let Rule::Replace(rule) = rule else { return Ok(subject.to_owned()) };
             if rule.pattern.matches(subject).map_err(failed)? {
@@ -86,7 +86,7 @@ impl Replace {
             "" => str::to_owned,
             "L" => str::to_lowercase,
             "U" => str::to_uppercase,
-            _ => return Err("only L or U may follow the replacement".to_owned()),
+            _ => return Err("only L (lower case) or U (upper case) may follow the replacement in a rule".to_owned()),
         };
         Ok(Self { replacement: with_missing_groups_escaped(replacement, pattern.group_count()), pattern, case })
     }

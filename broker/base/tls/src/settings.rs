@@ -239,7 +239,7 @@ impl Keys<'_> {
         let enabled = known.iter().filter(|(name, _)| names.is_empty() || names.contains(name));
         let versions: Vec<_> = enabled.map(|(_, version)| *version).collect();
         if versions.is_empty() || !names.iter().all(is_known) {
-            return Err(self.invalid(key, "the protocols are TLSv1.2 and TLSv1.3"));
+            return Err(self.invalid(key, "the supported protocols are TLSv1.2 and TLSv1.3"));
         }
         Ok(versions)
     }
@@ -253,7 +253,14 @@ impl Keys<'_> {
         let found = names.iter().filter_map(|name| usable().find(|(known, _)| known == name));
         let suites: Vec<_> = found.map(|(_, suite)| **suite).collect();
         if suites.is_empty() {
-            return Err(self.invalid(key, &format!("the enabled protocols need one of {}", all.join(", "))));
+            return Err(self.invalid(
+                key,
+                &format!(
+                    "no listed cipher suite works with the enabled TLS versions; list at \
+                least one of these cipher suites: {}",
+                    all.join(", ")
+                ),
+            ));
         }
         Ok(suites)
     }

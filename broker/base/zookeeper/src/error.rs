@@ -57,9 +57,9 @@ pub enum Error {
     IdTaken(i32),
     /// A new node was given the id of another cluster.
     #[error(
-        "this new node has the cluster id {ours}, but another cluster ({theirs}) is registered under its \
-         zookeeper.connect. To join that cluster, start the node without CLUSTER_ID on a new directory in log.dirs; \
-         to run a separate cluster, use another chroot"
+        "this new node has the cluster id {ours}, but another cluster ({theirs}) is registered in ZooKeeper under the \
+         node's zookeeper.connect. To join that cluster, start the node without CLUSTER_ID on a new directory in \
+         log.dirs; to run a separate cluster, use another chroot"
     )]
     OtherClusterId {
         /// From the environment or the log dirs.

@@ -188,7 +188,10 @@ impl LocalSession {
     async fn lock(&self) -> io::Result<File> {
         // Checked for each request: a cleaner of temporary files may remove the folder, and another user create it.
         if !self.rosters.is_started(self.port)? {
-            return Err(io::Error::new(ErrorKind::NotFound, "the local roster was stopped"));
+            return Err(io::Error::new(
+                ErrorKind::NotFound,
+                "the local roster (the file that replaces ZooKeeper) was stopped",
+            ));
         }
 
         let (folder, deadline) = (File::open(self.rosters.folder(self.port))?, Instant::now() + LOCK_TIMEOUT);

@@ -149,8 +149,8 @@ impl MeetingPoint {
                 let is_listed = self.members().await?.iter().any(|member| member.node_id == id);
                 if is_gone && is_listed {
                     tracing::warn!(
-                        "No node of the cluster that is registered in ZooKeeper is running, so this node replaces \
-                         node {id}"
+                        "A cluster is registered in ZooKeeper, but none of its nodes is running. This new node takes \
+                         the id of one of them, and so replaces node {id}"
                     );
                 }
                 if is_gone || !is_listed {
@@ -220,8 +220,8 @@ impl MeetingPoint {
             if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
                 tracing::info!(
                     "Waiting for a node of the cluster {} that is registered under zookeeper.connect; unreachable \
-                     nodes: {}. Start one of them. If they have all lost their disks, start them with new disks while \
-                     this node waits. To create a new cluster instead, use another chroot, or delete {}",
+                     nodes: {}. Start one of these nodes. If they have all lost their disks, start them with new \
+                     disks while this node waits. To create a new cluster instead, use another chroot, or delete {}",
                     roster.cluster_id,
                     silent.unwrap_or_default().join(", "),
                     self.place()
@@ -238,7 +238,11 @@ impl MeetingPoint {
         if self.store.is_local() {
             for Address { host, port } in &self.ensemble.servers {
                 if PeerStream::connect(host, *port, CONNECT_TIMEOUT).await.is_ok() {
-                    return Err(std::io::Error::other("a ZooKeeper server has replaced the local roster").into());
+                    return Err(std::io::Error::other(
+                        "a ZooKeeper server has replaced the local roster (the file that \
+                        was used while no ZooKeeper was running)",
+                    )
+                    .into());
                 }
             }
         }

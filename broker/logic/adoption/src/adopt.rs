@@ -103,7 +103,8 @@ fn check(image: &MetadataImage) -> Findings {
     if let Some(levels) = supported(METADATA_VERSION).filter(|levels| !levels.contains(&metadata_version)) {
         let (min, max) = levels.into_inner();
         let reason = format!("{METADATA_VERSION} is {metadata_version}, but Milena supports {min} to {max}");
-        let raise = "Run Kafka 3.3 or newer, and upgrade the version with \"kafka-features.sh upgrade --metadata 3.3\"";
+        let raise =
+            "Run Kafka 3.3 or newer, and upgrade metadata.version with \"kafka-features.sh upgrade --metadata 3.3\"";
         findings.refusals.push(Refusal::new(reason, if metadata_version < min { raise } else { "Try a newer Milena" }));
     }
 
@@ -131,8 +132,8 @@ fn check(image: &MetadataImage) -> Findings {
         findings.refusals.push(Refusal::new(
             "The cluster has used the early share groups of Kafka 4.0, whose records have a different format",
             format!(
-                "Delete the share groups and the topic {SHARE_GROUPS_TOPIC}. If a later Kafka version created them, \
-                 upgrade share.version to 1"
+                "Delete the share groups and the topic {SHARE_GROUPS_TOPIC}. If a Kafka version after 4.0 created the \
+                 groups, upgrade share.version to 1 instead"
             ),
         ));
     }

@@ -215,7 +215,10 @@ impl Walk {
             return Ok(());
         }
         if header.base_offset > self.end_offset {
-            return Err(ReadError::Damaged(format!("offset {} is older than the snapshot", self.end_offset)));
+            return Err(ReadError::Damaged(format!(
+                "the log skips offset {}, where the snapshot ends",
+                self.end_offset
+            )));
         }
         self.replay.batch(batch, self.end_offset)?;
         (self.end_offset, self.epoch) = (self.next_offset, epoch);

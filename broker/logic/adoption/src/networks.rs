@@ -11,7 +11,7 @@ pub(crate) fn check(image: &MetadataImage, findings: &mut Findings) {
     let names: Names = acls.map(|acl| format!("{} {} from {}", acl.permission, acl.principal, acl.host)).collect();
     names.warn(
         findings,
-        "Below metadata.version 32, Milena applies DENY ACLs for a network, but not ALLOW ACLs. Kafka 4.4 applies \
-         both, and earlier Kafka versions apply neither. Check these ACLs",
+        "Some ACLs have a network (CIDR) as their host. Below metadata.version 32, Milena applies such DENY ACLs, but \
+         not such ALLOW ACLs. Kafka 4.4 applies both, and earlier Kafka versions apply neither. Check these ACLs",
     );
 }

@@ -81,13 +81,14 @@ pub fn check(image: &MetadataImage) -> Findings {
     image.topics.iter().map(|topic| &topic.name).filter(|name| image.is_tiered(name)).collect::<Names>().refuse(
         &mut findings,
         "These topics may have records only in remote storage, and Kafka cannot read Milena's objects",
-        "Start Milena, and copy the old records that you need into other topics. Then set remote.storage.enable=false,remote.log.delete.on.disable=true",
+        "Start Milena, and copy the records that you need from remote storage into other topics. Then set \
+         remote.storage.enable=false,remote.log.delete.on.disable=true",
     );
     if !image.tiers.is_empty() {
         findings.warnings.push(
-            "Remote storage may still contain objects of this cluster, and Kafka will not remove them. After the \
-             release, remove the directory that is named after the cluster id. Otherwise deleted records reappear \
-             when Milena uses remote storage for their topic again"
+            "Remote storage may still contain objects of this cluster, and Kafka will not remove them. After \"milena \
+             storage release\", remove the directory in remote storage that is named after the cluster id. Otherwise, \
+             if you return to Milena and enable remote storage again, deleted records reappear"
                 .to_owned(),
         );
     }

@@ -116,9 +116,9 @@ impl<'a> Survey<'a> {
         }
         newer.refuse(
             findings,
-            "The metadata is older than these logs, which have a higher leader epoch",
-            "Include the controller that stopped last, with its own metadata log. If the logs were copied from \
-             another cluster, start Kafka once and shut it down cleanly",
+            "The metadata is older than these logs, which have a higher leader epoch than the metadata lists",
+            "Include the controller that stopped last in the migration, with its own metadata log. If the logs were \
+             copied from another cluster, start Kafka once and shut it down cleanly",
         );
 
         self.duplicates.iter().map(|found| found.path.display()).collect::<Names>().refuse(

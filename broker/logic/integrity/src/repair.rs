@@ -66,27 +66,34 @@ pub enum Obstacle {
     #[error("no other replica can be read")]
     NoSource,
     /// The operator can start that broker, or give the records up.
-    #[error("broker {0} may have the missing oldest records, but does not provide them")]
+    #[error("broker {0} may have the missing oldest records of this replica, but does not provide them")]
     AwaitsBroker(i32),
     /// The controller is about to elect another replica.
-    #[error("this replica is still the leader; with milena.version 7 or later, a complete replica takes over")]
+    #[error(
+        "this replica is still the leader; with milena.version 7 or later, a complete replica (one that is missing \
+        no records) takes over as the leader"
+    )]
     StillLeads,
     /// The operator can accept the loss with `--prefer` and this broker.
     #[error(
-        "no complete replica has all its records. If none comes back online, verify the partition with --prefer {0}"
+        "no complete replica has all its records. If no replica with these records comes back online, accept the loss: \
+         verify the partition with --prefer {0}"
     )]
     NoCompleteReplica(i32),
     /// This log has diverged from that of an incomplete leader. Only the operator can choose between them.
     #[error(
-        "the leader's log is incomplete and has different records. To keep this replica's log, stop broker {0} and \
-         elect another leader. To keep the leader's log, verify the partition with --prefer {0}"
+        "the leader's log is incomplete and has different records than this replica. To keep this replica's log, stop \
+         broker {0} and elect another leader. To keep the leader's log, verify the partition with --prefer {0}"
     )]
     DivergedFromIncomplete(i32),
     /// The partition has no leader, and this log may still be elected.
     #[error("the partition has no leader")]
     NoLeader,
     /// No record needs to be given up.
-    #[error("broker {0} is the leader and has the records. To free disk space, lower the retention or delete records")]
+    #[error(
+        "broker {0} is the leader and has the records that this replica is missing. To free disk space, lower the \
+        retention or delete records"
+    )]
     LeaderHasThem(i32),
     /// The disk is too full.
     #[error(

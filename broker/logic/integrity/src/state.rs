@@ -130,8 +130,8 @@ impl Integrity {
     /// Why the replica needs a repair, in a few words.
     pub fn reason(&self) -> Option<&str> {
         let lost_head = (!self.lost_head.is_empty()).then_some("its oldest segments were missing");
-        let diverged =
-            (!self.may_replicate()).then_some("the leader may be missing records that this compacted log had");
+        let diverged = (!self.may_replicate())
+            .then_some("the leader may be missing records that this replica's compacted log had");
         self.corrupt.values().next().map(String::as_str).or(lost_head).or(diverged)
     }
 }

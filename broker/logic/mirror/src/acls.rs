@@ -219,9 +219,10 @@ fn check_deny(acl: &Acl, here: &Here<'_>) -> Result<(), String> {
     } else if acl.permission != Permission::Deny
         || !matches!(acl.pattern_type, PatternType::Literal | PatternType::Prefixed)
     {
-        Err("the source has an ACL of an unknown kind, which may deny access".to_owned())
+        Err("the source cluster has an ACL of an unknown kind, which may deny access".to_owned())
     } else if acl.names_network() && !here.takes_networks {
-        Err("the source has a DENY ACL for a network, which needs metadata.version 32 (4.4-IV1) here".to_owned())
+        Err("the source has a DENY ACL for a network (CIDR), which needs metadata.version 32 (4.4-IV1) in this cluster"
+            .to_owned())
     } else {
         Ok(())
     }

@@ -5,7 +5,7 @@
 use crate::api::Comparison::{self, Different, Equal, NotSeen};
 use crate::api::{Group, Mirror, State, Topic};
 
-const NOT_REPORTED: &str = "no broker has reported a comparison";
+const NOT_REPORTED: &str = "no broker has reported a comparison with the source cluster";
 
 /// What a mirror copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,7 +117,7 @@ impl Group {
 
         let mut differences = Vec::new();
         if self.has_members {
-            differences.push("has members here, so its offsets are not copied".to_owned());
+            differences.push("has members here, so its offsets are not copied from the source cluster".to_owned());
         } else {
             if self.partitions_behind > 0 {
                 differences.push(format!("is behind the source in {}", partitions(self.partitions_behind)));
@@ -132,8 +132,11 @@ impl Group {
         if self.partitions_not_copied > 0 {
             let (count, topics) = (partitions(self.partitions_not_copied), self.topics_not_copied.join(", "));
             let topics = if topics.is_empty() { topics } else { format!(" ({topics})") };
-            let others =
-                if differences.is_empty() { format!("; its other offsets were current {age}") } else { String::new() };
+            let others = if differences.is_empty() {
+                format!("; its other offsets matched the source {age}")
+            } else {
+                String::new()
+            };
             differences.push(format!("gets no offset in {count} that the mirror does not copy{topics}{others}"));
         }
         if differences.is_empty() { Equal } else { Different(differences.join("; it ")) }

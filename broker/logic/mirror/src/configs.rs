@@ -81,7 +81,7 @@ pub fn copied(
             continue;
         };
         if config.is_set || EFFECTIVE.contains(&key) {
-            let invalid = || format!("the source's {key}={:.100} is invalid here; {CURE}", config.value);
+            let invalid = || format!("the source's {key}={:.100} is invalid in this cluster; {CURE}", config.value);
             configs.insert(key.to_owned(), valid(key, config.value).ok_or_else(invalid)?);
         }
     }

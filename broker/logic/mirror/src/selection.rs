@@ -9,9 +9,9 @@ use crate::patterns::{Patterns, check_count, compile};
 use crate::settings::Settings;
 
 /// Why a paused topic cannot begin its cut-over.
-pub const PAUSED: &str = "is PAUSED, and a cutover would delete the records that the source has deleted since the \
-    pause. To keep the copy as it is, check its retention.ms and run --stop --force. To follow the source's log start \
-    offset and configs again, run --resume";
+pub const PAUSED: &str = "is PAUSED, and a cutover would delete from the copy all records that the source has deleted \
+    since the pause. To keep the copy as it is, check its retention.ms and run --stop --force. To accept the source's \
+    deletions and config changes, run --resume";
 
 /// Selects topics that are not mirrored yet. A mirrored topic stays so whatever its name.
 #[derive(Debug)]
@@ -147,7 +147,9 @@ fn step(change: Change, state: MirrorState) -> Step {
         (Change::Pause | Change::Resume, Ending | Forced) => {
             Step::Refuse("is at the end of its cutover, which cannot be undone")
         }
-        (Change::Stop | Change::End, Failed) => Step::Refuse("has FAILED; resume or recover it, or stop it by force"),
+        (Change::Stop | Change::End, Failed) => {
+            Step::Refuse("has FAILED; resume or recover it, or stop it by force (--stop --force)")
+        }
         (Change::End, Mirroring | Paused) => Step::Refuse("is not STOPPING; stop it first"),
     }
 }

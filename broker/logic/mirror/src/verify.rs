@@ -57,7 +57,10 @@ impl Bounds {
         let (source, copy) = (&self.source, &self.copy);
         let mut findings = Vec::new();
         if source.start != copy.start {
-            let text = format!("the log starts at {} here, and at {} at the source", copy.start, source.start);
+            let text = format!(
+                "the log starts at {} here, and at {} at the source (the log start offsets differ)",
+                copy.start, source.start
+            );
             let is_held = matches!(state, State::Paused | State::Failed) && copy.start < source.start;
             findings.push(if stop.is_some() || is_held { Finding::Note(text) } else { Finding::Different(text) });
         }
@@ -67,15 +70,18 @@ impl Bounds {
             let text = format!("the source does not have the offsets {} to {}", source.end, end - 1);
             findings.push(if stop.is_some_and(|stop| !stop.has_own_records) {
                 Finding::Note(format!(
-                    "{text}, but this cluster has no record there: a forced cutover may have written transaction \
-                     markers there"
+                    "{text}, but this cluster has no record there either: these offsets may be transaction markers \
+                     that a forced cutover wrote"
                 ))
             } else {
                 Finding::Different(text)
             });
         } else if source.end > end {
             let text = match stop {
-                Some(_) => format!("the source has the offsets {end} to {} from after the cutover", source.end - 1),
+                Some(_) => format!(
+                    "the source has the offsets {end} to {} from after the cutover, which were not copied",
+                    source.end - 1
+                ),
                 None => format!("the copy is missing the offsets {end} to {}, and does not advance", source.end - 1),
             };
             findings.push(Finding::Different(text));

@@ -112,7 +112,7 @@ impl PartitionCore {
             "the high watermark {high_watermark} is outside {start} to {end}"
         );
         invariant!(flushed <= end, "the recovery point {flushed} is above the log end {end}");
-        invariant!(cleaned <= end, "the compacted end {cleaned} is above the log end {end}");
+        invariant!(cleaned <= end, "the end of the compacted part, offset {cleaned}, is above the log end {end}");
         self.check_role()
     }
 

@@ -20,7 +20,7 @@ pub enum Refusal {
     #[error("the caller's leader epoch is fenced")]
     FencedLeaderEpoch,
     /// UNKNOWN_LEADER_EPOCH: the caller knows a newer leader epoch.
-    #[error("the caller's leader epoch is not known here yet")]
+    #[error("the caller's leader epoch is not known to this broker yet")]
     UnknownLeaderEpoch,
     /// NOT_ENOUGH_REPLICAS.
     #[error("fewer in-sync replicas than min.insync.replicas")]
@@ -29,7 +29,7 @@ pub enum Refusal {
     #[error("the record is appended, but fewer replicas than min.insync.replicas are in sync")]
     NotEnoughReplicasAfterAppend,
     /// NOT_ENOUGH_REPLICAS, at which producers try again: the leader has changed, and an earlier batch may still come.
-    #[error("an earlier batch of the producer is expected first")]
+    #[error("the batch is out of order: an earlier batch of the producer is expected first")]
     EarlierBatchExpected,
     /// OFFSET_OUT_OF_RANGE.
     #[error("the offset is out of range")]

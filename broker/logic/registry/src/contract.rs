@@ -36,8 +36,8 @@ impl Contract {
         };
         if !self.metadata.as_ref().is_none_or(is_metadata) {
             return Err(Response::unprocessable(
-                "Invalid metadata: tags maps paths to lists of strings, properties maps names to strings, and \
-                 sensitive is a list of strings",
+                "Invalid metadata: \"tags\" must map paths to lists of strings, \"properties\" must map names to \
+                 strings, and \"sensitive\" must be a list of strings",
             ));
         }
 
@@ -48,7 +48,8 @@ impl Contract {
         if !self.rule_set.as_ref().is_none_or(is_rule_set) {
             let (kinds, modes) = (KINDS.join(", "), MODES.join(", "));
             let message = format!(
-                "Invalid ruleSet: it has lists of rules, each with a name, a kind ({kinds}) and a mode ({modes})"
+                "Invalid ruleSet: it must consist of lists of rules, each with a name, a kind ({kinds}) and a mode \
+                 ({modes})"
             );
             return Err(Response::error(422, 42210, message));
         }

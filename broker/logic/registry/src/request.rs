@@ -214,7 +214,9 @@ fn offer(body: &[u8]) -> Result<Offer, Response> {
     }
     for name in ["schemaTagsToAdd", "schemaTagsToRemove"] {
         if body.get(name).and_then(Json::as_array).is_some_and(|tags| !tags.is_empty()) {
-            return Err(Response::unprocessable(format!("{name} is not supported. Write the tags into the schema.")));
+            return Err(Response::unprocessable(format!(
+                "{name} is not supported. Write the tags into the schema text instead."
+            )));
         }
     }
     let number = |name: &str| integer_in(&body, name);

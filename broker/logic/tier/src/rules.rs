@@ -56,13 +56,17 @@ pub fn is_upload_due(config: &LogConfig, timestamp: Timestamp, newer_bytes: u64,
 /// If it would lose tiered records, or has records that a truncation or an abort may still take back.
 pub fn check_successor(tier: &Tier, next: &Catalog, last_stable_offset: Offset) -> Result<(), BrokenInvariant> {
     let (before, end) = (tier.end(), next.end.max(next.start));
-    invariant!(next.start == tier.start, "an upload moves the log start from {} to {}", tier.start, next.start);
-    invariant!(end >= before, "the tiered end falls from {before} to {end}");
+    invariant!(next.start == tier.start, "an upload moves the log start offset from {} to {}", tier.start, next.start);
+    invariant!(end >= before, "the end offset in remote storage falls from {before} to {end}");
     invariant!(
         end <= before.max(last_stable_offset),
-        "the tiered end {end} is above the last stable offset {last_stable_offset}"
+        "the end offset in remote storage, {end}, is above the last stable offset {last_stable_offset}"
     );
-    invariant!(next.is_whole(), "the tiered segments leave a gap between {} and {end}", next.start);
+    invariant!(
+        next.is_whole(),
+        "the segments in remote storage leave a gap between the offsets {} and {end}",
+        next.start
+    );
     Ok(())
 }
 

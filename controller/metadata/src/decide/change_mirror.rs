@@ -134,9 +134,9 @@ fn create(draft: &mut Draft, mirror: Mirror) -> Result<(), ApiError> {
     }
     if draft.image.cluster.as_ref().is_some_and(|cluster| cluster.cluster_id == *source) {
         return Err(ApiError::invalid_request(format!(
-            "The source has the same cluster id as this cluster, {source}. Check bootstrap.servers. If it really is \
-             another cluster, one of the two must be created with a different id: all containers without CLUSTER_ID \
-             get the same id."
+            "The source has the same cluster id as this cluster, {source}. Check bootstrap.servers. If the source \
+             really is another cluster, one of the two clusters must be created with a different id. Note that all \
+             containers without CLUSTER_ID get the same id."
         )));
     }
     check_size(&mirror.config)?;
@@ -190,7 +190,7 @@ fn add_rules(draft: &mut Draft, mirror: &Mirror, added: &[Rule]) -> Result<(), A
     rules.reverse();
     if rules.iter().map(|rule| rule.pattern.len()).sum::<usize>() > RULES_BYTES_MAX {
         let message = format!(
-            "The patterns of a mirror are limited to {RULES_BYTES_MAX} bytes in total. Reuse one of its existing \
+            "The topic patterns of a mirror are limited to {RULES_BYTES_MAX} bytes in total. Reuse one of its existing \
              patterns."
         );
         return Err(ApiError::new(ResponseError::PolicyViolation, message));

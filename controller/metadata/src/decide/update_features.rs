@@ -135,7 +135,11 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         };
     }
     if name == MILENA_VERSION && level < present {
-        return refuse("The metadata log may hold records of the higher level.".to_owned());
+        return refuse(
+            "This feature cannot be downgraded, because the metadata log may already contain records that \
+            only the current level supports."
+                .to_owned(),
+        );
     }
     if name == MILENA_VERSION
         && let Some(reason) = context.controller_versions.iter().find_map(|controller| controller.refusal(level))
@@ -212,7 +216,10 @@ impl ControllerVersions {
             Some((min, max)) => {
                 Some(format!("Controller {id} only supports versions {}", FeaturesImage::range(min, max)))
             }
-            None => Some(format!("Controller {id} has not been heard from. Start it, or remove it from the voters.")),
+            None => Some(format!(
+                "Controller {id} has not been heard from. Start it, or remove it from the voters of \
+                the metadata quorum."
+            )),
         }
     }
 }

@@ -26,19 +26,21 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     ConfigDef::new("delete.retention.ms", ConfigType::Long, Some("86400000"))
         .valid(Validator::AtLeast(0))
         .doc("Time in milliseconds for which compaction keeps tombstones. A consumer that reads from the beginning \
-            must get past them in this time to see every deletion."),
+            must reach each tombstone within this time, or it may miss the deletion."),
     ConfigDef::new("errors.deadletterqueue.group.enable", ConfigType::Boolean, Some("false"))
         .doc("Whether share groups may use this topic as their dead-letter topic."),
     ConfigDef::new("file.delete.delay.ms", ConfigType::Long, Some("60000"))
         .valid(Validator::AtLeast(0))
-        .doc("Time in milliseconds between the deletion of a segment and the removal of its files, so that consumers can finish reading. On a full disk they are removed at once."),
+        .doc("Time in milliseconds between the deletion of a segment and the removal of its files, so that consumers \
+            can finish reading. On a full disk the files are removed immediately."),
     ConfigDef::new("flush.messages", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(1))
         .doc("Number of records after which the log is flushed to disk. With 1, every acknowledged record survives a \
             power failure; concurrent writes share one sync."),
     ConfigDef::new("flush.ms", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(0))
-        .doc("Longest time in milliseconds for which a record may stay in memory only before the log is written to stable storage."),
+        .doc("Longest time in milliseconds for which a record may stay unflushed in memory before the log is flushed \
+            to disk."),
     ConfigDef::new("follower.replication.throttled.replicas", ConfigType::List, Some(""))
         .valid(Validator::Custom(throttled_replicas))
         .doc("Replicas whose replication is throttled on the followers, as partition:broker pairs, or \"*\" for all. \
@@ -64,7 +66,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     ConfigDef::new("max.decompressed.message.bytes", ConfigType::Int, Some("2147483639"))
         .valid(Validator::Between(1, 2_147_483_639))
         .doc("Largest single record in a compressed batch, in bytes after decompression. Larger records are rejected. \
-            A larger record that is already stored stops compaction, and fails searches by timestamp that reach it."),
+            A larger record that is already stored stops compaction, and a search by timestamp fails if it reaches \
+            that record."),
     ConfigDef::new("max.message.bytes", ConfigType::Int, Some("1048588"))
         .valid(Validator::AtLeast(0))
         .doc("Largest batch of records in bytes, as compressed by the producer. Larger batches are rejected."),
@@ -78,25 +81,30 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
             timestamps are rejected."),
     ConfigDef::new("message.timestamp.type", ConfigType::String, Some("CreateTime"))
         .valid(Validator::OneOf(&["CreateTime", "LogAppendTime"]))
-        .doc("Which time a record carries: \"CreateTime\" is the producer's, \"LogAppendTime\" is that of its arrival."),
+        .doc("Which timestamp a record carries: \"CreateTime\" is set by the producer, and \"LogAppendTime\" is the \
+            time when the broker appended the record."),
     ConfigDef::new("min.cleanable.dirty.ratio", ConfigType::Double, Some("0.5"))
         .valid(Validator::BetweenDouble(0.0, 1.0))
-        .doc("Part of the log, from 0 to 1, that must be new since the last compaction before it is compacted again. A lower value saves space and costs more work."),
+        .doc("A log is compacted again when this fraction of it, from 0 to 1, was written since the last compaction. A \
+            lower value saves space and costs more work."),
     ConfigDef::new("min.compaction.lag.ms", ConfigType::Long, Some("0"))
         .valid(Validator::AtLeast(0))
         .doc("Shortest time in milliseconds for which a record stays as it was written before compaction may remove it."),
     ConfigDef::new("min.insync.replicas", ConfigType::Int, Some("1"))
         .valid(Validator::AtLeast(1))
-        .doc("Minimum number of in-sync replicas, including the leader, for a write with acks=all to be accepted. A \
-            topic with fewer replicas needs all of them."),
+        .doc("Minimum number of in-sync replicas, including the leader, for a write with acks=all to be accepted. If a \
+            topic has fewer replicas than this number, all its replicas must be in sync."),
     ConfigDef::new("preallocate", ConfigType::Boolean, Some("false"))
-        .doc("Whether new segments take their whole size on disk at once. Segments of this broker always grow with their data, so it has no effect."),
+        .doc("Whether new segments are preallocated at their full size. This config has no effect: Milena's segments \
+            always grow with their data."),
     ConfigDef::new("remote.copy.lag.bytes", ConfigType::Long, Some("-1"))
         .valid(Validator::AtLeast(-1))
-        .doc("Bytes of newer records at which a closed segment is uploaded to remote storage, even if it is younger than remote.copy.lag.ms; -1 means the local retention in bytes."),
+        .doc("A closed segment is uploaded to remote storage when this many bytes of newer records follow it, even if \
+            it is younger than remote.copy.lag.ms. -1 means the local retention in bytes."),
     ConfigDef::new("remote.copy.lag.ms", ConfigType::Long, Some("0"))
         .valid(Validator::AtLeast(-1))
-        .doc("Age in milliseconds at which a closed segment is uploaded to remote storage; 0 uploads it at once, and -1 means the local retention time."),
+        .doc("Age in milliseconds at which a closed segment is uploaded to remote storage; 0 uploads it immediately, \
+            and -1 means the local retention time."),
     ConfigDef::new("remote.log.copy.disable", ConfigType::Boolean, Some("false"))
         .doc("Whether uploads to remote storage are disabled for this topic. Records that are already there can still \
             be read."),
@@ -125,8 +133,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .valid(Validator::AtLeast(1))
         .doc("Time in milliseconds after which a segment is closed even if it is not full. Only closed segments can be deleted or compacted."),
     ConfigDef::new("unclean.leader.election.enable", ConfigType::Boolean, Some("false"))
-        .doc("Whether a replica that is missing records may become the leader when no complete replica is available. \
-            The partition is then available again, but those records are lost."),];
+        .doc("Whether a replica that is missing records may become the leader when no replica with all committed \
+            records is available. The partition is then available again, but the missing records are lost."),];
 
 const INTERNAL_SEGMENT_BYTES_DEF: ConfigDef = ConfigDef::new(INTERNAL_SEGMENT_BYTES, ConfigType::Int, None)
     .doc("Size in bytes at which a segment is closed, without the lower bound of segment.bytes. Meant for tests.");

@@ -33,7 +33,8 @@ pub(crate) fn validate_tiering(
     }
     if !features.allows_tiering() {
         return refuse(
-            "Tiered storage needs milena.version 3. Upgrade all nodes, then raise it with kafka-features.sh.",
+            "Tiered storage needs milena.version 3. Upgrade all nodes, then raise milena.version with \
+             kafka-features.sh.",
         );
     }
     let policy = effective("cleanup.policy", topic, layers);

@@ -211,7 +211,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a class after its `[`. `&&` binds less tightly than a union, and `^` negates the whole.
     fn class(&mut self) -> Outcome<Set> {
-        const LONE_AND: &str = "&& in a class needs a set on each side";
+        const LONE_AND: &str = "&& in a character class needs a set on each side";
         let is_negated = self.rest.starts_with('^') && self.eat("^");
         let (mut left, mut union): (Option<Set>, Option<Set>) = (None, None);
         loop {
@@ -245,7 +245,7 @@ impl<'a> Reader<'a> {
         self.take();
         match self.member()? {
             Item::Char(last) if first <= last => Ok(self.flags.letters.range(first, last)),
-            _ => Err("a range in a class is not valid".into()),
+            _ => Err("a range in a character class is not valid".into()),
         }
     }
 
@@ -295,7 +295,9 @@ impl<'a> Reader<'a> {
 
     fn reference(&self, number: usize) -> Outcome {
         if number > self.groups.len() || self.open.contains(&number) || self.flags.letters.ignores_case {
-            return Err("a reference needs a group that has ended, and cannot ignore case".into());
+            return Err(
+                "a backreference must follow the end of its group, and cannot be used in case-insensitive mode".into(),
+            );
         }
         Ok(format!(r"(?:\{number})"))
     }

@@ -12,7 +12,7 @@ pub(super) struct ObjectPattern {
 
 impl ObjectPattern {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let malformed = || format!("{text} is not an object name");
+        let malformed = || format!("{text} is not an object name (a JMX MBean name)");
         let (domain, keys) = text.split_once(':').ok_or_else(malformed)?;
         let key = |entry: &str| entry.split_once('=').and_then(|(key, value)| Some((key.to_owned(), glob(value)?)));
         let listed = keys.split(',').filter(|entry| *entry != "*");

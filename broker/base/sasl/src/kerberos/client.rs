@@ -42,7 +42,7 @@ impl Initiator {
             }
         };
         if options.text("isInitiator").is_some() && !options.is_true("isInitiator") {
-            return Err("a login needs isInitiator=true".to_owned());
+            return Err("a Kerberos client login needs isInitiator=true in the JAAS configuration".to_owned());
         }
 
         let cache = Cache { file: options.file("ticketCache"), principal: options.principal.clone() };

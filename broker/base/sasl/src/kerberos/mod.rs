@@ -47,7 +47,7 @@ pub(crate) fn unusable(reason: &str, key: &str, keys: &BTreeMap<String, String>)
 pub(crate) fn only_keytab(modules: &Modules) -> Result<String, String> {
     let options = Options::read(modules)?;
     if options.is_true("useTicketCache") {
-        return Err("a mirror cannot use a ticket cache: use a keytab".to_owned());
+        return Err("a mirror cannot use a ticket cache for Kerberos: use a keytab".to_owned());
     }
     Ok(options.keytab()?.file.replacen("FILE:", "", 1))
 }
@@ -66,7 +66,10 @@ impl Options {
     /// Fails on options that would change the identity or the realm, and cannot be honoured.
     fn read(modules: &Modules) -> Result<Self, String> {
         if modules.count(Mechanism::Gssapi) != 1 {
-            return Err(format!("the JAAS configuration must have one {}", Mechanism::Gssapi.login_module()));
+            return Err(format!(
+                "the JAAS configuration must have one {} entry, and no more than one",
+                Mechanism::Gssapi.login_module()
+            ));
         }
         let jvm = &modules.1;
         check_jvm(jvm)?;

@@ -63,7 +63,7 @@ impl Rules {
                 Rule::Default => (self.default_realm.as_deref() == Some(parts[0])).then(|| parts[1].to_owned()),
                 // A rule that fails must not pass the decision to a later one.
                 Rule::Format(rule) => {
-                    rule.apply(&parts).map_err(|why| format!("A rule fails on {principal}: {why}"))?
+                    rule.apply(&parts).map_err(|why| format!("A principal mapping rule fails on {principal}: {why}"))?
                 }
             };
             match name {

@@ -95,7 +95,7 @@ impl Candidate {
     pub(crate) fn receive(mut self, message: &[u8]) -> Result<Step, String> {
         if !self.has_offer {
             if !message.is_empty() {
-                return Err("the client sends data before the offer of security layers".to_owned());
+                return Err("the client sent data before the server offered its GSSAPI security layers".to_owned());
             }
             self.has_offer = true;
             return Ok(Step::Challenge(self.context.wrap(&OFFER)?, self));

@@ -54,7 +54,7 @@ impl<'a> Jwt<'a> {
     /// A claim that is a time.
     pub(super) fn time_ms(&self, claim: &str) -> Result<Option<i64>, Rejection> {
         let Some(value) = self.claims.get(claim) else { return Ok(None) };
-        Ok(Some((value.as_f64().ok_or("a time in the token is not a number")? * 1000.0).round() as i64))
+        Ok(Some((value.as_f64().ok_or("a time claim in the token is not a number")? * 1000.0).round() as i64))
     }
 
     /// Whether a claim is this text, or a list that contains it.

@@ -44,18 +44,18 @@ impl Expected<'_> {
         let jwt = Jwt::parse(token).map_err(|rejection| rejection.reason)?;
         KeySet::parse(key_set)?.verify(&jwt)?;
         if jwt.repeats_a_name() || jwt.header.get("crit").is_some() {
-            return Err("the token has a duplicate claim, or needs an unknown extension");
+            return Err("the token has a duplicate claim, or needs an unknown extension (header crit)");
         }
         if jwt.claims["iss"] != self.issuer {
-            return Err("the token is from another issuer");
+            return Err("the token is from another issuer than the configured one");
         }
         let has_other_audiences = jwt.claims["aud"].as_array().is_some_and(|all| all.len() > 1);
         let is_of_other_client = jwt.claims.get("azp").map_or(has_other_audiences, |party| party != self.client_id);
         if !jwt.contains("aud", self.client_id) || is_of_other_client {
-            return Err("the token is for another audience");
+            return Err("the token is for another audience than this client id");
         }
         if self.nonce.is_some_and(|nonce| jwt.claims["nonce"] != nonce) {
-            return Err("the token has the nonce of another sign-in");
+            return Err("the token has the nonce of another sign-in attempt");
         }
         let identity = jwt.identity("sub", "nbf", now_ms, CLOCK_SKEW_MS);
         identity.map(|identity| identity.user).map_err(|rejection| rejection.reason)

@@ -68,9 +68,11 @@ pub enum Need {
 impl Provider {
     pub(crate) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
         if let Some(class) = settings.text(RETRIEVER).filter(|class| !RETRIEVERS.contains(class)) {
-            return Err(ConfigError(format!("{RETRIEVER}={class} is not supported: use a client secret or a file")));
+            return Err(ConfigError(format!(
+                "{RETRIEVER}={class} is not supported: use a client secret or a token file"
+            )));
         }
-        let missing = |key: &str| ConfigError(format!("a token from an identity provider needs {key}"));
+        let missing = |key: &str| ConfigError(format!("getting a token from an identity provider needs {key}"));
         let endpoint = Endpoint::new(settings.text(URL).ok_or_else(|| missing(URL))?, modules);
         let is_encoded = settings.number("sasl.oauthbearer.header.urlencode", false)?;
         let value = |key: &str, option: &str| {

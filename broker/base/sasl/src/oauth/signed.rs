@@ -34,7 +34,8 @@ impl Rules {
             let is_waived = settings.text(waiver).is_some_and(|value| value.eq_ignore_ascii_case("true"));
             match settings.text(key) {
                 None if !is_waived => Err(ConfigError(format!(
-                    "OAUTHBEARER needs {key} to check tokens; {waiver}=true accepts tokens with any {claim}"
+                    "OAUTHBEARER needs {key} to check tokens; alternatively, {waiver}=true accepts tokens with any \
+                     {claim}"
                 ))),
                 value => Ok(value),
             }
@@ -65,18 +66,20 @@ impl Rules {
             return Err("the token has a duplicate claim".into());
         }
         if jwt.header.get("crit").is_some() {
-            return Err("the token needs an unknown extension".into());
+            return Err("the token needs an unknown extension (header crit)".into());
         }
         if self.issuer.as_ref().is_some_and(|issuer| jwt.claims["iss"] != *issuer) {
-            return Err("the token is from another issuer".into());
+            return Err("the token is from another issuer than sasl.oauthbearer.expected.issuer".into());
         }
         if self.audiences.as_ref().is_some_and(|all| !all.iter().any(|audience| jwt.contains("aud", audience))) {
-            return Err("the token is for another audience".into());
+            return Err("the token is for another audience than sasl.oauthbearer.expected.audience".into());
         }
-        let issued_ms = jwt.time_ms("iat")?.ok_or("the token has no time of issue")?;
+        let issued_ms = jwt.time_ms("iat")?.ok_or("the token has no time of issue (claim iat)")?;
         let identity = jwt.identity(&self.user_claim, "nbf", now_ms, self.skew_ms)?;
         if issued_ms < 0 || Some(issued_ms) > identity.expiry_ms {
-            return Err("the token has an impossible time of issue".into());
+            return Err(
+                "the token has an impossible time of issue: the claim iat is negative or later than the expiry".into(),
+            );
         }
         self.check_form(jwt)?;
         Ok(identity)
@@ -87,12 +90,14 @@ impl Rules {
     fn check_form(&self, jwt: &Jwt<'_>) -> Result<(), Rejection> {
         let content_type = jwt.header["cty"].as_str().unwrap_or_default();
         if ["jwt", "application/jwt"].iter().any(|nested| content_type.eq_ignore_ascii_case(nested)) {
-            return Err("the token claims to contain another token".into());
+            return Err(
+                "the token claims to contain another token (header cty), and nested tokens are not supported".into()
+            );
         }
         let audiences = jwt.claims["aud"].as_array().filter(|_| self.audiences.is_some()).into_iter().flatten();
         let mut texts = ["iss", "sub", "jti"].into_iter().map(|claim| &jwt.claims[claim]).chain(audiences);
         if texts.any(|value| !value.is_string() && !value.is_null()) {
-            return Err("a name in the token is not a string".into());
+            return Err("the claim iss, sub, jti or aud in the token is not a string".into());
         }
         Ok(())
     }

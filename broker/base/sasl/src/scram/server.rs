@@ -79,7 +79,7 @@ impl Challenge {
         let [_, nonce] = attributes(covered, ["c=", "r="]).ok_or(MALFORMED)?;
         // CVE-2024-56128. librdkafka before 2.6.1 repeats its own nonce in front, which Kafka 3.9 accepts, too.
         if nonce != self.nonce && nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
-            return Err(Refusal::Hidden("the nonce does not match this exchange"));
+            return Err(Refusal::Hidden("the nonce does not match this exchange of SCRAM messages"));
         }
         let transcript = format!("{},{covered}", self.transcript);
         let signature = hash.hmac(&credential.stored_key, transcript.as_bytes());

@@ -36,7 +36,10 @@ fn both_sides_send_the_messages_of_the_rfc() {
 #[test]
 fn cve_2024_56128_the_nonce_of_the_final_message_is_checked() {
     let (server, _) = challenge(FIRST, "another").unwrap();
-    assert_eq!(server.verify(FINAL.as_bytes()), Err(Refusal::Hidden("the nonce does not match this exchange")));
+    assert_eq!(
+        server.verify(FINAL.as_bytes()),
+        Err(Refusal::Hidden("the nonce does not match this exchange of SCRAM messages"))
+    );
 }
 
 #[test]

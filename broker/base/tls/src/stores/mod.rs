@@ -98,7 +98,7 @@ fn binary<'a>(bytes: &'a [u8], password: Option<&'a Secret>) -> Result<Content<'
         _ if bytes.starts_with(&jks::MAGIC) => Ok(Content::Jks(bytes, password)),
         Some(&der::SEQUENCE) => Ok(Content::Pkcs12(bytes, password)),
         _ if bytes.starts_with(&JCEKS_MAGIC) => Err(format!("JCEKS is not supported; {CONVERT_STORE}").into()),
-        _ => Err("it is neither JKS nor PKCS12; a PEM file needs the type PEM".into()),
+        _ => Err("it is neither JKS nor PKCS12; for a PEM file, set the keystore or truststore type to PEM".into()),
     }
 }
 

@@ -89,7 +89,7 @@ impl<'c> Constraints<'c> {
         self.permitted.extend(inner.iter().filter(|base| !outer_types.contains(&discriminant(**base))));
         require(
             lost_types.is_subset(&unchanged_types),
-            "has nameConstraints that Java cannot combine with those above it",
+            "has nameConstraints that Java cannot combine with those of the CAs above it in the chain",
         )
     }
 

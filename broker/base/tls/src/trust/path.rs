@@ -97,7 +97,10 @@ fn check_authority(issuer: &X509Certificate<'_>) -> Result<(), String> {
 fn check_path_length(issuer: &X509Certificate<'_>, below: Path<'_, '_>) -> Result<(), String> {
     let authorities = below.iter().skip(1).filter(|authority| !names::is_self_issued(authority)).count();
     let limit = issuer.basic_constraints().ok().flatten().and_then(|found| found.value.path_len_constraint);
-    require(limit.is_none_or(|limit| authorities <= limit as usize), "has more CAs below it than its pathlen allows")
+    require(
+        limit.is_none_or(|limit| authorities <= limit as usize),
+        "has more CAs below it in the chain than its pathlen allows",
+    )
 }
 
 /// All our cipher suites sign the handshake, so both sides need `digitalSignature`.

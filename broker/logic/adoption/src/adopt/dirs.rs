@@ -24,7 +24,8 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
         if image.topics.is_empty() && image.brokers.is_empty() {
             strays.refuse(
                 findings,
-                "Kafka's metadata was never used, but partitions exist",
+                "Kafka's metadata was never used (it lists no topics and no brokers), but partitions exist in the log \
+                 dirs",
                 "Check that metadata.log.dir and the controllers belong to this cluster",
             );
             return Ok(());
@@ -33,7 +34,11 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
         survey.check_contradictions(findings)?;
         check_missing(&survey, node_id, dirs, findings);
 
-        strays.warn(findings, "The metadata does not assign these logs to this node, so they are renamed to -stray");
+        strays.warn(
+            findings,
+            "The metadata does not assign these logs to this node, so their directories are renamed \
+            with the suffix -stray",
+        );
         let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
         unknown.warn(findings, "These directories are not partitions, and are left unchanged");
         let configs = [image.configs.default_broker(), image.configs.broker(node_id)];
@@ -80,13 +85,14 @@ fn check_missing(survey: &Survey<'_>, node_id: i32, dirs: &[LogDir], findings: &
     other_id.refuse(
         findings,
         "These in-sync replicas have a different topic id on disk than in the metadata",
-        "Check that the metadata is this cluster's newest. If it is, start Kafka once and shut it down cleanly",
+        "Check that the metadata log is the newest one of this cluster. If it is, start Kafka once and shut it down \
+         cleanly",
     );
     lost.refuse(
         findings,
         "These in-sync replicas are missing from the log dirs",
-        "Check that log.dirs lists all of Kafka's directories. To continue without these records, start Kafka once \
-         and shut it down cleanly",
+        "Check that log.dirs lists all of Kafka's directories. To continue without the records of the missing \
+         replicas, start Kafka once and shut it down cleanly",
     );
     copied.warn(findings, "These replicas are missing from the log dirs, and will be copied from other brokers");
 }

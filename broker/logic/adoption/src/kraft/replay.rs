@@ -90,7 +90,7 @@ impl Replay {
         let State { mut image, acls, migration } = self.before_transaction.unwrap_or(self.state);
         if !NOT_MIGRATING.contains(&migration) {
             let reason = "Kafka's migration from ZooKeeper to KRaft is not finished";
-            return Err(Refusal::new(reason, "Finish or revert the migration with Kafka").into());
+            return Err(Refusal::new(reason, "Finish or revert the migration to KRaft with Kafka").into());
         }
 
         for (id, acl) in acls {

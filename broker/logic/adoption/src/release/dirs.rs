@@ -73,7 +73,7 @@ fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {
     missing.map(|(name, _)| name).collect::<Names>().refuse(
         findings,
         "These in-sync replicas are missing from the log dirs, and Kafka could elect an empty log",
-        "Run Milena until the replicas are restored, and shut it down cleanly",
+        "Run Milena until the replicas are restored, and then shut it down cleanly",
     );
 
     let is_trusted = |found| survey.registration(found).is_some_and(|partition| survey.is_trusted(partition));

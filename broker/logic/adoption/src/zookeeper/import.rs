@@ -34,7 +34,8 @@ impl Obstacle {
         match self {
             Self::Migration => (
                 "A migration to KRaft has begun, so ZooKeeper may be out of date",
-                "Finish that migration and then migrate to Milena from KRaft, or roll it back and delete that znode",
+                "Finish the migration to KRaft, and then migrate from KRaft to Milena. Or roll the KRaft migration \
+                 back and delete that znode",
             ),
             Self::Unreadable => {
                 ("Znodes are corrupt or have an unknown format", "Repair or delete them with zookeeper-shell.sh")
@@ -50,7 +51,7 @@ impl Obstacle {
             ),
             Self::TopicIds => (
                 "The brokers' disks have different ids for a topic",
-                "Where the id differs from ZooKeeper's, delete the partition.metadata files of that topic",
+                "Delete each partition.metadata file of the topic whose topic id differs from the id in ZooKeeper",
             ),
             Self::UnknownKey => (
                 "Configurations have an unknown key or an invalid value",
@@ -58,8 +59,8 @@ impl Obstacle {
             ),
             Self::Password => (
                 "Broker passwords are encrypted in ZooKeeper",
-                "Write them into the brokers' config files. Then run Kafka, and remove them with kafka-configs.sh \
-                 --alter --delete-config",
+                "Write the passwords into the brokers' config files. Then run Kafka, and remove them from ZooKeeper \
+                 with kafka-configs.sh --alter --delete-config",
             ),
         }
     }

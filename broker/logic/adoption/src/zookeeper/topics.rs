@@ -65,8 +65,8 @@ pub fn local_topic_ids(dirs: &[LogDir]) -> Result<BTreeMap<String, Uuid>, Refusa
             if *first_id != id {
                 return Err(Refusal::new(
                     format!("{} and {} have different topic ids", first.display(), partition.path.display()),
-                    "If one is left over from a deleted topic, move it out of the log dir. Otherwise delete the \
-                     partition.metadata files whose id differs from ZooKeeper's",
+                    "If one of the two directories is left over from a deleted topic, move it out of the log dir. \
+                     Otherwise delete the partition.metadata files whose id differs from ZooKeeper's",
                 ));
             }
         }

@@ -96,8 +96,8 @@ impl PartitionCopy {
                 self.on_bounds(ask, start..end, log_end, local, now);
             }
             (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.fail(format!(
-                "the source has lost records of its leader epoch {} that this cluster has: the logs diverge at offset \
-                 {} or before, and the copy ends at {}",
+                "the source has lost records of its leader epoch {} that this cluster has already copied: the logs \
+                 diverge at offset {} or before, and the copy ends at {}",
                 fetch.last_fetched_epoch,
                 shared.min(local.end - 1),
                 local.end
@@ -127,7 +127,7 @@ impl PartitionCopy {
         let &Served { ask, fetch, end, local, .. } = served;
         let batches = batches::walk(&served.records)?;
         if batches.first().is_some_and(|first| first.end() <= fetch.offset) {
-            return Err("the source returned earlier batches".to_owned());
+            return Err("the source returned earlier batches than the mirror requested".to_owned());
         }
         if batches.is_empty() && end < local.end.max(self.lag.source_end().unwrap_or(0)) {
             // Either the source has lost records, or its new leader does not know the high watermark yet.
@@ -202,7 +202,7 @@ impl PartitionCopy {
             let last = local.end - 1;
             self.fail(format!(
                 "the source has different records than this cluster at the offsets {at} to {last}: the source's batch \
-                 extends beyond them"
+                 extends beyond them, but this cluster's log ends there"
             ));
             return Ok(None);
         }
@@ -210,7 +210,8 @@ impl PartitionCopy {
         if self.has_lost_history(served) {
             let (theirs, ours) = (served.start, local.start);
             let reason = format!(
-                "the source starts at offset {theirs}, although it had deleted all records below {ours}: it may have been restored"
+                "the source starts at offset {theirs}, although it had deleted all records below {ours}: it may have \
+                 been restored from a backup"
             );
             self.fail_if_certain(reason, now);
             return Ok(None);
@@ -290,8 +291,12 @@ impl PartitionCopy {
         let &Served { ask, local, now, .. } = served;
         if !self.past.on_gap(ask.at) {
             let refusal = self.past.refusal.as_ref();
-            self.trouble =
-                refusal.map(|reason| format!("the source has a gap, and its configs cannot be read: {reason}"));
+            self.trouble = refusal.map(|reason| {
+                format!(
+                    "the source has a gap in its offsets, and the topic's configs cannot be \
+                    read to check whether compaction caused it: {reason}"
+                )
+            });
             self.rests_until_ms = now.steady_ms + GAP_PAUSE_MS;
             return false;
         }
@@ -305,8 +310,8 @@ impl PartitionCopy {
             return true;
         }
         self.fail(format!(
-            "the source has compacted the offsets {} to {}, and the copy is more than delete.retention.ms ({retention_ms}) behind: \
-             it may have missed tombstones or transaction markers",
+            "the source has compacted the offsets {} to {}, and the copy is more than delete.retention.ms \
+             ({retention_ms}) behind: the copy may have missed tombstones or transaction markers",
             gap.start,
             gap.end - 1
         ));
@@ -332,7 +337,10 @@ impl PartitionCopy {
         } else if let Some(offset) = refused.filter(|offset| *offset >= start) {
             // The source also refuses the offset if it does not know `last_fetched_epoch`.
             self.last_epoch = None;
-            self.start_over(format!("the source has the offset {offset}, but does not serve it"), now);
+            self.start_over(
+                format!("the source has the offset {offset}, but does not serve it to the mirror's Fetch requests"),
+                now,
+            );
         } else if start > local.end {
             self.enter(Phase::Skipping(start));
         } else if refused.is_some() {
@@ -345,7 +353,7 @@ impl PartitionCopy {
             let last = log_end - 1;
             let trouble = format!(
                 "the source has not committed the offsets {end} to {last}: start its missing replicas, or lower its \
-                 min.insync.replicas"
+                 min.insync.replicas (both in the source cluster)"
             );
             self.enter(Phase::Locating { refused: None });
             self.rest(trouble, now);

@@ -84,7 +84,7 @@ impl PartitionCopy {
 
     /// Notes why the log start could not follow.
     pub fn on_start_refused(&mut self, error: &str) {
-        self.trouble = Some(format!("this broker cannot follow the source's log start offset: {error}"));
+        self.trouble = Some(format!("this broker cannot advance its log start offset to that of the source: {error}"));
     }
 
     /// Whether the caller should list the open transactions again.
@@ -224,9 +224,9 @@ impl PartitionCopy {
         let age_ms = self.lag.reached().map(|reached| now.wall_ms.saturating_sub(reached.at_ms).max(1));
         let threat = self.threat(local, now).map(|(behind_ms, retention_ms)| {
             format!(
-                "the copy is {behind_ms} ms behind, and fails if it reaches a compaction gap while more than \
-                 {retention_ms} ms behind: let it catch up; a higher delete.retention.ms at the source takes effect \
-                 only after that"
+                "the copy is {behind_ms} ms behind the source. Once it is more than {retention_ms} ms \
+                 (delete.retention.ms) behind, it fails at the first offset that compaction has removed. Let the copy \
+                 catch up: raising delete.retention.ms at the source helps only after it has caught up"
             )
         });
         let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).collect();

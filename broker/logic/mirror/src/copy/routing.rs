@@ -169,7 +169,7 @@ impl Routing {
                 "the source has deleted the topic, or has created it again without this partition".to_owned()
             }
             Listing::Found(route) => format!(
-                "the source has deleted the topic and created it again: its id is {}, and was {}",
+                "the source has deleted the topic and created it again: its id is now {}, and was {} before",
                 kafka_uuid::encode(route.topic_id),
                 kafka_uuid::encode(self.topic_id)
             ),
@@ -190,7 +190,9 @@ impl Routing {
         if is_older && !self.is_certain() {
             self.raise_doubt(Listing::Found(route), now_ms);
             let epoch = route.leader_epoch;
-            return Verdict::Unclear(format!("the source reports leader epoch {epoch}, but reported {newest} earlier"));
+            return Verdict::Unclear(format!(
+                "the source reports leader epoch {epoch}, but reported the higher epoch {newest} earlier"
+            ));
         }
 
         if self.topic_id.is_nil() {

@@ -18,7 +18,10 @@ impl PartitionCore {
     pub fn check_event(&self, before: Offset) -> Result<(), BrokenInvariant> {
         self.check_order()?;
         let (after, end) = (self.high_watermark, self.log.log_end_offset);
-        invariant!(after >= before.min(end), "the high watermark falls from {before} to {after} in a log up to {end}");
+        invariant!(
+            after >= before.min(end),
+            "the high watermark falls from {before} to {after} although the log ends at {end}"
+        );
 
         // A rising log start takes the high watermark with it, whatever the other replicas have.
         if after <= before || after == self.log.log_start_offset {
@@ -37,7 +40,10 @@ impl PartitionCore {
             }
             Role::Followed(follower) => {
                 let leaders = follower.leader_high_watermark;
-                invariant!(after <= leaders, "the high watermark rises to {after}, above the leader's {leaders}");
+                invariant!(
+                    after <= leaders,
+                    "the high watermark rises to {after}, above the leader's high watermark {leaders}"
+                );
             }
             Role::Failed | Role::Stopped | Role::Deleted => {}
         }
@@ -59,12 +65,15 @@ impl PartitionCore {
     fn check_isr_change(&self, leader: &Leader) -> Result<(), BrokenInvariant> {
         let Some(change) = leader.in_sync.pending() else { return Ok(()) };
         let (committed, leader_epoch) = (leader.in_sync.committed(), self.leader_epoch);
-        invariant!(change.leader_epoch == leader_epoch, "{change:?} is pending in leader epoch {leader_epoch}");
+        invariant!(
+            change.leader_epoch == leader_epoch,
+            "the ISR change {change:?} is from another epoch, but is pending in leader epoch {leader_epoch}"
+        );
         invariant!(change.contains(self.local) || !committed.contains(&self.local), "{change:?} removes the leader");
         for id in change.new_isr.iter().map(|member| member.broker_id) {
             invariant!(
                 committed.contains(&id) || leader.has_follower(id),
-                "{change:?} adds {id}, which is not a replica"
+                "the ISR change {change:?} adds broker {id}, which is not a replica"
             );
         }
         Ok(())

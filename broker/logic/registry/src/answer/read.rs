@@ -109,8 +109,8 @@ impl<'a> Call<'a> {
             let [one, other] =
                 rivals.map(|it| format!("the id {} of the context {}", it.id, subject::name_of_context(it.context())));
             let message = format!(
-                "Two different schemas have this GUID: {one}, and {other}. Delete one of them permanently to choose \
-                 the other."
+                "Two different schemas have this GUID: {one}, and {other}. Permanently delete the schema that you do \
+                 not want."
             );
             return Err(Response::error(409, 40901, message));
         }

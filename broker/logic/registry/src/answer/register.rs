@@ -38,7 +38,7 @@ impl<'a> Call<'a> {
             Some(_) => Err(Response::not_permitted(format!("Subject {subject} is not in import mode"))),
             None if mode == READWRITE => self.add(&sought, offer.version),
             None => Err(Response::not_permitted(format!(
-                "Subject {subject} is not in read-write mode. An import needs an id."
+                "Subject {subject} is not in read-write mode. An import needs an id in the request."
             ))),
         }
     }
@@ -124,7 +124,7 @@ impl<'a> Call<'a> {
             let mut spellings = [&sought.definition, &printed].into_iter();
             let same = spellings.find(|spelling| self.image.fingerprint(subject, spelling) == fingerprint);
             definition =
-                same.ok_or_else(|| taken("The id belonged to another schema, which records may still use."))?;
+                same.ok_or_else(|| taken("The id belonged to another schema, which records in topics may still use."))?;
         }
 
         match (self.image.version(&place), named) {
@@ -134,7 +134,7 @@ impl<'a> Call<'a> {
                 Ok((self.describe(&old.copied_to(old.place.clone()))?, records))
             }
             _ if self.image.stored_numbers(subject).any(|number| number == place.1) => Err(Response::not_permitted(
-                format!("Version {} of subject {subject} has another schema or id", place.1),
+                format!("Version {} of subject {subject} already exists with another schema or id", place.1),
             )),
             (_, Some(named)) => self.store(&named.copied_to(place)),
             (_, None) => {
@@ -165,8 +165,11 @@ impl<'a> Call<'a> {
             .max(self.image.highest_referenced(subject))
             .unwrap_or(0)
             .max(0);
-        last.checked_add(1)
-            .ok_or_else(|| Response::not_permitted(format!("Subject {subject} has the highest possible version")))
+        last.checked_add(1).ok_or_else(|| {
+            Response::not_permitted(format!(
+                "Subject {subject} has the highest possible version number, so no version can be added"
+            ))
+        })
     }
 
     /// The next id, and the record of a gap before it. After an import of the highest possible id, new ids count downwards.

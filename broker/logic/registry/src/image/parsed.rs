@@ -55,8 +55,8 @@ impl fmt::Display for Unparsed {
         out.write_str(match self {
             Self::Invalid(reason) => reason,
             Self::NoMemory => {
-                "with its references, the schema needs more memory than the registry has. Make it smaller, or give the \
-                 broker more memory"
+                "with its references, the schema needs more memory than the registry has. Make the schema smaller, or \
+                 give the broker more memory"
             }
         })
     }

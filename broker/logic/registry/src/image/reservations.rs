@@ -123,9 +123,9 @@ impl Image {
     pub fn lost_ids(&self) -> Option<String> {
         (self.log_start > self.skip.map_or(0, |skip| skip.log_start)).then(|| {
             format!(
-                "the first {} records of the registry's topic were deleted, and existing records may still use the \
-                 lost schema ids. Import the schemas that you still have with their ids, and then send POST /ids/skip \
-                 to continue above the lost ids",
+                "the first {} records of the registry's topic were deleted, so schemas are lost whose ids may still be \
+                 used by records in other topics. Import the schemas that you still have, with their original ids. \
+                 Then send POST /ids/skip, so that new schemas get higher ids than the lost ones",
                 self.log_start
             )
         })

@@ -110,7 +110,9 @@ impl Comparison<'_> {
             (Kind::Fixed(size), Kind::Fixed(written)) => {
                 causes.extend(self.names(reader, writer)?);
                 if size != written {
-                    let message = format!("the reader has {size} bytes, but the writer has {written}: keep the size");
+                    let message = format!(
+                        "the fixed type in the reader has {size} bytes, but the writer has {written}: keep the size"
+                    );
                     causes.push(rule("FIXED_SIZE_MISMATCH", message));
                 }
             }
@@ -118,7 +120,8 @@ impl Comparison<'_> {
             _ => {
                 let (reader, writer) = (described(reader), described(writer));
                 let message = format!(
-                    "the reader's {reader} cannot read the writer's {writer}: keep the type, or give the reader a union of both"
+                    "the reader's {reader} cannot read the writer's {writer}: keep the type, or give the reader a \
+                     union of both types"
                 );
                 causes.push(rule("TYPE_MISMATCH", message));
             }
@@ -145,8 +148,11 @@ impl Comparison<'_> {
             }
         }
         Ok(closest.or_else(|| {
-            let alias =
-                if is_named(writer) { ", or give its name as an alias to the branch that replaces it" } else { "" };
+            let alias = if is_named(writer) {
+                ", or, if the type was renamed, add the old name as an alias to the renamed branch"
+            } else {
+                ""
+            };
             let message =
                 format!("the reader's union cannot read the writer's {}: add this branch{alias}", described(writer));
             Some(rule("MISSING_UNION_BRANCH", message))
@@ -177,7 +183,8 @@ impl Comparison<'_> {
                 }
                 (Some(first), Some(second)) => {
                     let message = format!(
-                        "the reader's field {name} matches the writer's {} and, by an alias, {1}: remove the alias {1}",
+                        "the reader's field {name} matches two fields in the writer, {} and (through an alias) {1}: \
+                         remove the alias {1}",
                         first.name, second.name
                     );
                     return Err(Incompatibility { rule: "AMBIGUOUS_FIELD_ALIAS", path: format!(".{name}"), message });

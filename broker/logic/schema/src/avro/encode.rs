@@ -131,7 +131,10 @@ impl Encoder<'_> {
         }
         Err(unexpected(
             value,
-            &format!("an object whose only key is {}, because other unions have one", one_of(branches)),
+            &format!(
+                "an object whose only key is {}, because other union values in this record are written in that form",
+                one_of(branches)
+            ),
         ))
     }
 

@@ -49,8 +49,12 @@ pub(super) fn schema(text: &str, references: &[Reference], origin: Origin) -> Re
     // nested too deep, a type without a namespace can be unreachable, or an invalid name can be misread.
     let may_differ = origin == Origin::NewWithAnyNames || !awaited.is_empty() || !references.is_empty();
     if origin != Origin::Stored && may_differ {
-        schema(&text, references, Origin::Stored)
-            .map_err(|why| format!("the schema is invalid with each type defined at its first use: {why}"))?;
+        schema(&text, references, Origin::Stored).map_err(|why| {
+            format!(
+                "the schema becomes invalid when the registry formats it with each type defined at \
+                its first use: {why}"
+            )
+        })?;
     }
     Ok(Schema { root, types, text, invalid_names, redefined, cost: BUDGET - budget.0 })
 }

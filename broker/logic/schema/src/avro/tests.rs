@@ -106,7 +106,7 @@ fn a_problem_names_the_field_the_rule_and_the_cure() {
         problems,
         [
             "Order.to[].zip TYPE_MISMATCH the reader's int cannot read the writer's long: keep the type, or give the \
-             reader a union of both",
+             reader a union of both types",
             "Order.to[].city READER_FIELD_MISSING_DEFAULT_VALUE the reader's field city has no default, and the writer \
              does not have the field: give the field a default, or an alias if it was renamed",
         ]

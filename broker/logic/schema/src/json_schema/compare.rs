@@ -309,7 +309,8 @@ impl<'a> Comparison<'a> {
                 return Ok(Vec::new());
             }
         }
-        let message = "the reader's \"not\" excludes values that the writer allows: exclude no more than the writer";
+        let message =
+            "the reader's \"not\" excludes values that the writer allows: remove these values from the \"not\"";
         Ok(problem("NOT_TYPE_EXTENDED", message.to_owned()))
     }
 
@@ -354,7 +355,7 @@ fn simple_rule(rule: &Rule, facts: &Facts<'_>) -> Option<(&'static str, String)>
                 |other: &&Rule| matches!(other, Rule::MultipleOf(step) if step.is_multiple_of(factor) == Some(true));
             let message = format!(
                 "the reader has \"multipleOf\": {factor}, but the writer allows other numbers: remove it, or use a \
-                 divisor of the writer's value"
+                 divisor of the writer's \"multipleOf\""
             );
             (!similar.iter().any(is_multiple)).then_some((either("MULTIPLE_OF_ADDED", "MULTIPLE_OF_CHANGED"), message))
         }
@@ -365,7 +366,10 @@ fn simple_rule(rule: &Rule, facts: &Facts<'_>) -> Option<(&'static str, String)>
         Rule::UniqueItems => Some(("UNIQUE_ITEMS_ADDED", "only the reader has \"uniqueItems\": remove it".to_owned())),
         Rule::Unresolved(target) => Some((
             "REFERENCE_UNRESOLVED",
-            format!("only the reader has the $ref \"{}\", and its target is unknown: keep it in both", short(target)),
+            format!(
+                "only the reader has the $ref \"{}\", and its target is unknown: keep it in both schemas",
+                short(target)
+            ),
         )),
         _ => None,
     }

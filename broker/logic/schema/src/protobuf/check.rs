@@ -49,7 +49,11 @@ fn check_message<'a>(file: &'a File, message: &'a Message) -> Result<(), Fault<'
 
     let ranges = [&message.reserved.ranges[..], &message.extension_ranges].concat();
     let are_valid = ranges.iter().all(|(first, last)| 1 <= *first && first <= last);
-    require(are_valid, "reserved", &format!("and extension ranges must rise from 1 to {NUMBER_MAX}"))?;
+    require(
+        are_valid,
+        "reserved",
+        &format!("and extension ranges must be within 1 to {NUMBER_MAX}, and must not end before they start"),
+    )?;
     let numbered: Vec<_> = message.fields.iter().map(|field| (&*field.name, field.number)).collect();
     check_reserved(&numbered, ranges, &message.reserved)?;
     check_unique(&numbered, "")
@@ -67,7 +71,7 @@ fn check_field<'a>(file: &File, field: &'a Field) -> Result<(), Fault<'a>> {
     require(
         field.default.is_none() || may_have_default,
         name,
-        "cannot have a default: it is repeated, implicit or in proto3",
+        "cannot have a default: it is repeated, has implicit presence, or is in proto3",
     )?;
     if file.has_edition() {
         require(
@@ -79,7 +83,7 @@ fn check_field<'a>(file: &File, field: &'a Field) -> Result<(), Fault<'a>> {
         require(
             is_single || !features::sets_presence(&field.options),
             name,
-            "cannot choose its presence: it is repeated or in a oneof",
+            "cannot choose its presence with features.field_presence: it is repeated or in a oneof",
         )?;
     }
     check_features(file, name, &field.options)
@@ -100,7 +104,7 @@ fn check_enum<'a>(file: &File, declared: &'a Enum) -> Result<(), Fault<'a>> {
     require(
         is_zero || !features::is_open(file, declared),
         &declared.name,
-        "must begin with the value 0, because it is open",
+        "must begin with the value 0, because it is an open enum",
     )?;
     check_features(file, &declared.name, &declared.options)?;
 

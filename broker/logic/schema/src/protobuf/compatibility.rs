@@ -87,10 +87,16 @@ impl<'a> Comparison<'a> {
         for (number, pair) in pairs {
             match pair.map(|member| member.filter(|member| member.field.is_required())) {
                 [Some(ours), None] => self.report("REQUIRED_FIELD_ADDED", scope, ours.name, |path| {
-                    format!("the reader requires {path} (number {number}), and the writer may leave it out: give both the same label, and make a new field optional")
+                    format!(
+                        "the reader requires {path} (number {number}), and the writer may leave it out: give the \
+                        field the same label in both schemas, and make a new field optional"
+                    )
                 }),
                 [None, Some(theirs)] => self.report("REQUIRED_FIELD_REMOVED", scope, theirs.name, |path| {
-                    format!("the writer requires {path} (number {number}), and the reader does not: give both the same label, and never remove a required field")
+                    format!(
+                        "the writer requires {path} (number {number}), and the reader does not: give the field the \
+                        same label in both schemas, and never remove a required field"
+                    )
                 }),
                 _ => {}
             }
@@ -159,7 +165,10 @@ impl<'a> Comparison<'a> {
                 };
                 self.report(rule, scope, &field.name, |path| {
                     let (other, oneof) = (&other.name, &reader.oneofs[index].name);
-                    format!("the writer can set both {path} and {other}, and the reader's oneof {oneof} keeps only one: leave the field where it is, and add one with a new number")
+                    format!(
+                        "the writer can set both {path} and {other}, and the reader's oneof {oneof} keeps only one \
+                        of them: do not move an existing field into the oneof, but add a field with a new number"
+                    )
                 });
             }
         }

@@ -46,7 +46,8 @@ fn indexed(unit: &Unit, mut payload: &[u8]) -> Result<Json, Error> {
     match (decoded.as_ref().ok().filter(|json| fits(json)), read(second).ok().filter(fits)) {
         (None, Some(other)) => Ok(other),
         (Some(one), Some(other)) if unit.file.has_two_counts && *one != other => Err(Error(format!(
-            "the record is {} if its writer counts map entries in the message indexes, and otherwise {}",
+            "the message type is ambiguous: the record is {} if its writer counts map entries in the message indexes, \
+             and otherwise {}",
             first.message.full_name, second.message.full_name
         ))),
         _ => decoded,

@@ -162,7 +162,7 @@ fn check_groups(file: &File) -> Result<(), Error> {
 fn resolve_message(context: &Context<'_>, scope: &str, user: &str, name: &mut TypeName) -> Result<(), Error> {
     match resolve_type(context, scope, user, name)? {
         Symbol::Message(_) => Ok(()),
-        _ => Err(Error(format!("{} needs a message, but {} is an enum", join(scope, user), name.full))),
+        _ => Err(Error(format!("{} needs a message type, but {} is an enum", join(scope, user), name.full))),
     }
 }
 

@@ -211,7 +211,10 @@ impl Parser<'_> {
     fn labelled_field(&mut self, scope: usize, depth: usize) -> Result<Field, Error> {
         let (start, label) = (self.lexer, self.label());
         if self.file.has_edition() && matches!(label, Label::Optional | Label::Required) {
-            return Err(start.error("an edition has no \"optional\" and no \"required\": use features.field_presence"));
+            return Err(start.error(
+                "a schema with an edition cannot use the labels \"optional\" and \"required\": use \
+                features.field_presence",
+            ));
         }
         let field = self.field_or_group(label, scope, depth)?;
         if label == Label::Absent && self.file.syntax == Syntax::Proto2 {

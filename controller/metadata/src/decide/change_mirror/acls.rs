@@ -75,7 +75,7 @@ fn accepted<'a>(context: &Context<'_>, draft: &mut Draft, source: &BTreeSet<&'a 
         let checked = if is_specific(acl) {
             validate(acl, &context.image.features)
         } else {
-            Err(ApiError::invalid_request("Only a filter may have the values ANY and MATCH."))
+            Err(ApiError::invalid_request("Only a filter may have the values ANY and MATCH; an ACL may not."))
         };
         let Err(error) = checked else {
             valid.push(acl);

@@ -62,7 +62,7 @@ fn one(
     let running = present.as_ref().filter(|present| present.state != MirrorState::Stopped);
     match (running, &source.joins) {
         (Some(MirroredTopic { mirror: Some(other), .. }), _) if other != mirror => {
-            return Err(format!("The topic follows the mirror '{other}'."));
+            return Err(format!("The topic already belongs to the mirror '{other}'."));
         }
         (Some(running), _) => {
             let (before, now) = (running.source_topic_id, source.source_topic_id);
@@ -166,12 +166,19 @@ fn join(
     Join { topic_id, offsets, stopped_at_ms, acls, divergence }: &Join,
 ) -> Result<(), String> {
     if topic.id != *topic_id {
-        return Err("The source has copied a different topic with this name.".to_owned());
+        return Err(
+            "The failback is rejected. The source has copied a different topic with this name, not the topic in \
+            this cluster."
+                .to_owned(),
+        );
     }
     if offsets.len() != topic.partitions.len() || (divergence.is_none() && source.partitions < topic.partition_count())
     {
         let (here, copied) = (topic.partitions.len(), offsets.len().min(source.partitions as usize));
-        return Err(format!("The topic has {here} partition(s) in this cluster, but the source has copied {copied}."));
+        return Err(format!(
+            "The topic has {here} partition(s) in this cluster, but the source has copied {copied}. A \
+            failback needs the same number."
+        ));
     }
     if divergence.is_some() {
         states::check_recoverable(context).map_err(reason)?;
@@ -180,8 +187,8 @@ fn join(
         let known_end = draft.image.mirrors.partition(topic.id, partition_id).stop_offset.unwrap_or(0);
         if *offset < known_end {
             return Err(format!(
-                "The source has copied partition {partition_id} only up to offset {offset}, but the partition has \
-                 reached offset {known_end} in this cluster."
+                "The failback is rejected. The source has copied partition {partition_id} only up to offset {offset}, \
+                 but the partition has reached offset {known_end} in this cluster."
             ));
         }
     }

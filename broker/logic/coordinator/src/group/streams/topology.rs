@@ -176,7 +176,7 @@ impl<'a> Counts<'a> {
             });
             if steps > STEPS_MAX {
                 return Err(Trouble::invalid(
-                    "The topology is too large to compute the partitions of its repartition topics.",
+                    "The topology is too large to compute the partition counts of its repartition topics.",
                 ));
             }
             if !open.is_empty() && self.decided.len() == decided {

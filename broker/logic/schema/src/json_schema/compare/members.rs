@@ -12,9 +12,10 @@ type Wording = (&'static str, &'static str);
 
 const PROPERTY_ADDED: Wording = (
     "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
-    "only the reader declares this property, but the writer is open, so its records may have it with any value. \
-     A property can be added only if the writer has \"additionalProperties\": false. Otherwise set the subject's \
-     compatibilityPolicy to LENIENT with PUT /config/SUBJECT",
+    "only the reader declares this property, but the writer is open (it allows undeclared properties), so its records \
+     may already have the property with any value. A property can be added only if the writer has \
+     \"additionalProperties\": false. Otherwise set the subject's compatibilityPolicy to LENIENT with PUT \
+     /config/SUBJECT",
 );
 const PROPERTY_REMOVED: Wording = (
     "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
@@ -28,27 +29,30 @@ const PATTERN_ADDED: Wording = (
 );
 const PATTERN_REMOVED: Wording = (
     "PATTERN_PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
-    "the writer has this pattern in \"patternProperties\", but the reader is closed: add the same pattern to the reader",
+    "the writer has this pattern in \"patternProperties\", but the reader is closed (it allows no undeclared \
+     properties): add the same pattern to the reader",
 );
 const OBJECT_CLOSED: Wording = (
     "ADDITIONAL_PROPERTIES_REMOVED",
-    "the writer allows further properties, but the reader does not: give the reader the writer's \"additionalProperties\"",
+    "the writer allows undeclared properties, but the reader does not: give the reader the writer's \
+     \"additionalProperties\"",
 );
 const OBJECT_NARROWED: Wording = (
     "ADDITIONAL_PROPERTIES_NARROWED",
-    "the writer allows further properties with any value, but the reader does not: remove its \"additionalProperties\"",
+    "the writer allows undeclared properties with any value, but the reader does not: remove the reader's \
+     \"additionalProperties\"",
 );
 const ITEM_ADDED: Wording = (
     "ITEM_ADDED_TO_OPEN_CONTENT_MODEL",
-    "the writer allows any value as this item, but the reader does not: remove the reader's schema for it",
+    "the writer allows any value as this array item, but the reader does not: remove the reader's schema for the item",
 );
 const ITEM_REMOVED: Wording = (
     "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL",
-    "the writer allows this item, but the reader's array ends before it: give the reader a schema for it",
+    "the writer allows this array item, but the reader's array ends before it: give the reader a schema for the item",
 );
 const ARRAY_CLOSED: Wording = (
     "ADDITIONAL_ITEMS_REMOVED",
-    "the writer allows further items, but the reader does not: give the reader the writer's \"items\" and \
+    "the writer allows additional array items, but the reader does not: give the reader the writer's \"items\" and \
      \"additionalItems\"",
 );
 
@@ -140,8 +144,8 @@ impl<'a> Comparison<'a> {
         let facts = self.with(facts.clone(), &facts.rules.iter().filter_map(same).collect::<Vec<_>>())?;
         let Some(first) = self.node(reader, &facts)?.into_iter().next() else { return Ok(Vec::new()) };
         let message = format!(
-            "the reader is stricter than the writer for an object with this property ({} at \"{}\"): remove or widen \
-             the reader's dependency",
+            "the reader is stricter than the writer for an object with this property ({} at \"{}\"): remove or relax \
+             the dependency that the reader declares for the property",
             first.rule,
             short(&first.path)
         );
