@@ -416,7 +416,8 @@ fn unsnappy_block(block: &[u8], max_output: usize, output: &mut Vec<u8>) -> Resu
     let length = snap::raw::decompress_len(block).map_err(broken)?;
     let filled = output.len();
     if length > block.len().saturating_mul(SNAPPY_RATIO_MAX) {
-        let reason = format!("a block of {} bytes declares {length}", block.len());
+        let reason =
+            format!("a block of {} bytes declares an impossible uncompressed size of {length} bytes", block.len());
         return Err(CompressionError::Corrupt { codec, reason });
     }
     if length > max_output.saturating_sub(filled) {

@@ -44,7 +44,7 @@ const DECODED_AT_MOST: usize = 32 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
     /// No such message, or none in this version.
-    #[error("no schema for key {key} in version {version}")]
+    #[error("no schema for API key {key} in version {version}")]
     UnknownVersion {
         /// The API key, or -1 for messages without one.
         key: i16,
@@ -52,7 +52,7 @@ pub enum GuardError {
         version: i16,
     },
     /// A value or a declared length reaches beyond the end.
-    #[error("{needed} bytes needed at byte {at}, {left} left")]
+    #[error("the message is truncated: {needed} bytes needed at byte {at}, {left} left")]
     Truncated {
         /// Offset in the body.
         at: usize,
@@ -62,7 +62,9 @@ pub enum GuardError {
         left: usize,
     },
     /// More elements declared than the rest of the body can hold.
-    #[error("{count} elements declared at byte {at}, {left} bytes left")]
+    #[error(
+        "the message is too short for one of its arrays: {count} elements declared at byte {at}, {left} bytes left"
+    )]
     TooManyElements {
         /// Offset in the body.
         at: usize,
@@ -72,7 +74,10 @@ pub enum GuardError {
         left: usize,
     },
     /// More elements in an array, or more tagged fields in a struct, than Kafka reads.
-    #[error("{count} elements declared at byte {at}, {max} allowed")]
+    #[error(
+        "the message has too many array elements or tagged fields: {count} elements declared at byte {at}, {max} \
+         allowed"
+    )]
     CountAboveLimit {
         /// Offset in the body.
         at: usize,
@@ -96,7 +101,7 @@ pub enum GuardError {
         at: usize,
     },
     /// The byte before a nullable struct is neither 1 nor -1.
-    #[error("presence byte {byte} at byte {at}")]
+    #[error("a nullable struct has the invalid presence byte {byte} at byte {at}")]
     InvalidPresence {
         /// Offset in the body.
         at: usize,
@@ -104,7 +109,7 @@ pub enum GuardError {
         byte: i8,
     },
     /// A string of more than 32767 bytes.
-    #[error("string of {length} bytes at byte {at}")]
+    #[error("the string of {length} bytes at byte {at} is too long")]
     StringTooLong {
         /// Offset in the body.
         at: usize,
@@ -118,13 +123,13 @@ pub enum GuardError {
         at: usize,
     },
     /// A varint of more than five bytes.
-    #[error("varint of more than five bytes at byte {at}")]
+    #[error("the message has a varint of more than five bytes at byte {at}")]
     VarintTooLong {
         /// Offset in the body.
         at: usize,
     },
     /// A tag that other versions of the message have.
-    #[error("tag {tag} at byte {at} is not valid for this version")]
+    #[error("tag {tag} at byte {at} is not valid for this version of the message")]
     TagNotValid {
         /// Offset in the body.
         at: usize,
@@ -132,7 +137,7 @@ pub enum GuardError {
         tag: u32,
     },
     /// Decoding would take too much memory.
-    #[error("decoding would take {decoded} bytes, {limit} allowed")]
+    #[error("the message needs too much memory: decoding would take {decoded} bytes, {limit} allowed")]
     DecodedTooLarge {
         /// What had been added up when the limit was passed.
         decoded: usize,

@@ -45,7 +45,7 @@ const RECORDS_COUNT_AT: usize = 57;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Fewer bytes than the part that was to be read.
-    #[error("{available} bytes where a record batch needs {needed}")]
+    #[error("the data has only {available} bytes where a record batch needs {needed}")]
     TooShort {
         /// Bytes that must be there.
         needed: usize,
@@ -71,7 +71,7 @@ pub enum BatchError {
         magic: i8,
     },
     /// A message of format 0 or 1, in a frame of `size_in_bytes`.
-    #[error("message format {magic} where a record batch of format 2 is needed")]
+    #[error("found message format {magic} where a record batch of format 2 is needed")]
     OldMagic {
         /// 0 or 1.
         magic: i8,

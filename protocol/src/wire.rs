@@ -27,7 +27,7 @@ pub enum WireError {
     #[error("the message ends in the middle of a field")]
     UnexpectedEnd,
     /// More elements than the rest of the frame could hold.
-    #[error("{count} elements declared where {remaining} bytes remain")]
+    #[error("the message is too short for one of its arrays: {count} elements declared where {remaining} bytes remain")]
     CountTooLarge {
         /// The declared count.
         count: usize,
@@ -44,7 +44,7 @@ pub enum WireError {
     #[error("text is not UTF-8")]
     NotUtf8,
     /// A tagged field that only later versions have.
-    #[error("tag {tag} is not valid for this version")]
+    #[error("tag {tag} is not valid for this version of the message")]
     TagTooEarly {
         /// Its number.
         tag: u32,

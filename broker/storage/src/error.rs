@@ -252,7 +252,8 @@ pub enum StorageError {
     InconsistentTopicId(#[from] InconsistentTopicId),
     /// The directory of another topic that still exists.
     #[error(
-        "its directory belongs to the topic {0}. If the file system ignores case, keep {0} and delete the other topic"
+        "its directory belongs to the topic {0}. If the file system ignores case, two topics whose names differ only \
+         in case get the same directory: keep {0} and delete the other topic"
     )]
     DirectoryInUse(String),
     /// An offset outside the log.

@@ -284,15 +284,19 @@ impl Log {
     /// The order of offsets that readers rely on.
     fn check_order(&self, first_unstable: Option<Offset>) -> Result<(), BrokenInvariant> {
         let (start, stable, end) = (self.log_start_offset, self.stable_offset, self.log_end_offset);
-        invariant!(start <= end, "the log start {start} is above the log end {end}");
-        invariant!(self.active().base_offset() <= end, "the active segment begins above the log end {end}");
-        invariant!(self.recovery_point <= end, "the recovery point is above the log end {end}");
+        invariant!(start <= end, "the log start offset {start} is above the log end offset {end}");
+        invariant!(self.active().base_offset() <= end, "the active segment begins above the log end offset {end}");
+        invariant!(self.recovery_point <= end, "the recovery point is above the log end offset {end}");
         if let Some(lost) = self.lost_from {
-            invariant!(lost < start, "the lost records begin at {lost}, not below the log start {start}");
+            invariant!(
+                lost < start,
+                "the records of the missing oldest segments begin at offset {lost}, but must begin below the log \
+                 start offset {start}"
+            );
         }
         if let Some(open) = first_unstable {
-            invariant!(open >= stable, "a transaction is open at {open}, below the last stable offset {stable}");
-            invariant!(open <= end, "a transaction is open at {open}, above the log end {end}");
+            invariant!(open >= stable, "a transaction is open at offset {open}, below the last stable offset {stable}");
+            invariant!(open <= end, "a transaction is open at offset {open}, above the log end offset {end}");
         }
         Ok(())
     }

@@ -520,11 +520,11 @@ struct Tail<'a> {
 fn check_recovered(epochs: &LeaderEpochs, snapshots: &BTreeSet<Offset>, end: Offset) -> Result<(), BrokenInvariant> {
     invariant!(
         epochs.entries().last().is_none_or(|last| last.start_offset <= end),
-        "recovery keeps a leader epoch that begins above the log end {end}"
+        "after recovery, the log still has a leader epoch that begins above the log end offset {end}"
     );
     invariant!(
         snapshots.last().is_none_or(|newest| *newest <= end),
-        "recovery keeps a producer snapshot above the log end {end}"
+        "after recovery, the log still has a producer snapshot above the log end offset {end}"
     );
     Ok(())
 }

@@ -60,9 +60,9 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerStateEntry)>, &'s
     }
     let count = usize::try_from(fields.i32().ok_or("shorter than its header")?).map_err(|_| "negative count")?;
     if fields.0.len() != count.saturating_mul(ENTRY_BYTES) {
-        return Err("its length does not match its number of entries");
+        return Err("the snapshot's length does not match its number of producer entries");
     }
-    (0..count).map(|_| fields.entry().ok_or("too short for its number of entries")).collect()
+    (0..count).map(|_| fields.entry().ok_or("the snapshot is too short for its number of producer entries")).collect()
 }
 
 struct Fields<'a>(&'a [u8]);

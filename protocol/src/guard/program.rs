@@ -165,7 +165,11 @@ impl Compiler {
             (Type::Bytes | Type::Records, true) => self.push(Step::CompactBytes(Null::Refused), 1),
             (fixed, _) => self.skip(fixed.fixed_bytes().unwrap_or_default()),
         };
-        debug_assert!(wire > 0, "elements of no bytes would make a count of any size honest: {}", field.name);
+        debug_assert!(
+            wire > 0,
+            "array elements must take at least one byte, or the message size could not limit their count: {}",
+            field.name
+        );
         self.steps[place] = Step::Array(Array {
             null,
             compact,

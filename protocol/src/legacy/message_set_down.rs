@@ -58,7 +58,7 @@ pub enum DownConvertError {
     #[error(transparent)]
     Compression(#[from] CompressionError),
     /// The batch would become too large.
-    #[error("a batch would become a message set of more than {bytes_max} bytes")]
+    #[error("after down-conversion, a batch would become a message set of more than {bytes_max} bytes")]
     TooLarge {
         /// The bound.
         bytes_max: usize,

@@ -31,7 +31,7 @@ pub enum LegacyError {
     #[error(transparent)]
     Guard(#[from] GuardError),
     /// The table has no such message in this version.
-    #[error("no schema for key {api_key} in version {version}")]
+    #[error("no schema for API key {api_key} in version {version}")]
     UnknownVersion {
         /// The API key.
         api_key: i16,
@@ -39,7 +39,7 @@ pub enum LegacyError {
         version: i16,
     },
     /// A value reaches over the end of the body, or a length is negative.
-    #[error("the body ends in the middle of {field}")]
+    #[error("the message body ends in the middle of {field}")]
     UnexpectedEnd {
         /// The field.
         field: &'static str,
@@ -51,13 +51,13 @@ pub enum LegacyError {
         field: &'static str,
     },
     /// The other version has no place for a value that must not be lost.
-    #[error("{field} would be lost")]
+    #[error("{field} would be lost in the conversion to another API version")]
     Lost {
         /// The field.
         field: &'static str,
     },
     /// Both forms together would take more memory than the guard allows for this body.
-    #[error("the body would grow above {limit} bytes")]
+    #[error("the message body would grow above {limit} bytes in the conversion to another API version")]
     TooLarge {
         /// See [`guard::decoded_limit`].
         limit: usize,

@@ -26,13 +26,17 @@ pub(super) fn read(
     if class.is_empty() {
         let unused: Vec<_> = [ALLOW_EVERYONE, SUPER_USERS].into_iter().filter(|key| set.contains_key(*key)).collect();
         if !unused.is_empty() {
-            warnings.push(format!("accepted without effect, since {CLASS} is not set: {}", unused.join(", ")));
+            warnings.push(format!(
+                "these keys are accepted without effect, since {CLASS} is not set: {}",
+                unused.join(", ")
+            ));
         }
         return Ok(None);
     }
     if WITH_ZOOKEEPER.contains(&class) {
         warnings.push(format!(
-            "{CLASS}={class} is treated as {STANDARD}: ACLs in ZooKeeper are read only when Milena adopts Kafka's data"
+            "{CLASS}={class} is treated as {STANDARD}, which stores ACLs in the cluster metadata: ACLs in ZooKeeper \
+             are read only when Milena adopts Kafka's data during a migration"
         ));
     } else if class != STANDARD {
         let reason = format!("a Java authorizer cannot run in this broker; use the built-in {STANDARD}");

@@ -123,7 +123,9 @@ impl ConfigFile {
         if self.values.contains_key(&key) {
             self.warnings.push(format!("line {line} of {path} is ignored, since {key} is set in another line"));
         } else {
-            self.warnings.push(format!("line {line} of {path} is treated as {key}: {how}; write {key}="));
+            self.warnings.push(format!(
+                "line {line} of {path} is treated as {key}: {how}; write {key}= at the start of the line"
+            ));
             self.set(Entry { line, key, value });
         }
     }
@@ -146,7 +148,7 @@ fn cure_of_foreign_file(entries: &[Entry]) -> &'static str {
     } else if any(|entry| entry.key.starts_with("KAFKA_") || entry.value.starts_with("KAFKA_")) {
         "KAFKA_* variables belong in the environment; in a file, write node.id instead of KAFKA_NODE_ID"
     } else {
-        "specify the broker's server.properties"
+        "specify the broker's server.properties file instead"
     }
 }
 

@@ -41,7 +41,7 @@ fn misspelt_keys(
         if is_file && nearest == "listeners" && !set.contains_key(nearest) {
             return Err(ConfigError::Invalid(format!(
                 "Kafka has no key {key}{place}, and without listeners this broker would listen on all interfaces; \
-                 write listeners="
+                 write listeners= instead"
             )));
         }
         warnings.push(format!("{key}{place} is ignored, since Kafka has no such key; did you mean {nearest}?"));
@@ -55,7 +55,11 @@ fn invalid_later_keys(set: &mut BTreeMap<String, String>, origins: &Origins) -> 
     let mut warnings = Vec::new();
     for key in broker_keys().map(|key| &key.definition).filter(|key| later_keys::is_of_kafka_4_4(key.name)) {
         if let Some(Err(error)) = set.get(key.name).map(|text| values::parse(key, text)) {
-            warnings.push(format!("{}{} is ignored, and Kafka refuses it: {error}", key.name, origins.place(key.name)));
+            warnings.push(format!(
+                "{}{} is ignored, and Kafka refuses it as invalid: {error}",
+                key.name,
+                origins.place(key.name)
+            ));
             set.remove(key.name);
         }
     }

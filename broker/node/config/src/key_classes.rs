@@ -69,35 +69,35 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
             "server.max.startup.time.ms",
         ],
     ),
-    ("segment files always grow as records are appended", &["log.preallocate"]),
+    ("segment files are never preallocated and always grow as records are appended", &["log.preallocate"]),
     ("all listeners open at the same time", &["early.start.listeners"]),
     (
-        "coordinators choose the buffer size for loading their state",
+        "the group, transaction and share coordinators choose the buffer size for loading their state",
         &["offsets.load.buffer.size", "transaction.state.log.load.buffer.size", "share.coordinator.load.buffer.size"],
     ),
     ("two-phase commit is not supported", &["transaction.two.phase.commit.enable"]),
     ("share groups always use the simple assignor", &["group.share.assignors"]),
     ("streams groups always use the sticky assignor", &["group.streams.assignors"]),
     (
-        "as in Kafka, no warm-up tasks are assigned",
+        "as in Kafka, no warm-up tasks are assigned to the members of streams groups",
         &["group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas"],
     ),
     (
         "this broker runs no Java plug-ins",
         &["group.share.dlq.manager.class.name", "group.streams.topology.description.plugin.class"],
     ),
-    ("followers always fetch with a minimum of one byte", &["replica.fetch.min.bytes"]),
+    ("followers always fetch with a minimum response size of one byte", &["replica.fetch.min.bytes"]),
     ("a broker always attempts a controlled shutdown", &["controlled.shutdown.enable"]),
     ("the controllers replicate their log with a different protocol than Kafka's", &["controller.quorum."]),
     ("each kind of request between nodes has its own timeout", &["controller.socket.timeout.ms", "request.timeout.ms"]),
-    ("a broker has no deadline for reporting a failed log dir", &["log.dir.failure.timeout.ms"]),
+    ("a broker has no deadline for reporting a failed log dir to the controller", &["log.dir.failure.timeout.ms"]),
     ("Kafka 4 has no such key for the traffic between brokers", &["inter.broker."]),
     (
         "the metadata log has a different format than Kafka's",
         &["metadata.log.segment.", "metadata.max.", "internal.metadata."],
     ),
     ("this broker has no switch for unstable APIs or features", &["unstable."]),
-    ("the throttle for moves between log dirs uses no sampling window", &["alter.log.dirs.replication.quota."]),
+    ("the throttle for replica moves between log dirs uses no sampling window", &["alter.log.dirs.replication.quota."]),
     ("this broker does not use Kafka's Java metrics library", &["metric.reporters", "metrics.", "kafka.metrics."]),
     ("the controller does not log its slowest events", &["controller.performance."]),
     (
@@ -244,7 +244,7 @@ pub(super) fn check(
     }
     let mut warnings: Vec<String> = by_reason
         .iter()
-        .map(|(reason, keys)| format!("accepted without effect, since {reason}: {}", keys.join(", ")))
+        .map(|(reason, keys)| format!("these keys are accepted without effect, since {reason}: {}", keys.join(", ")))
         .collect();
     if set.get("metric.reporters").is_some_and(|classes| classes.contains("CruiseControlMetricsReporter")) {
         warnings.push(
@@ -254,7 +254,10 @@ pub(super) fn check(
         );
     }
     if !unknown.is_empty() {
-        warnings.push(format!("ignored, since Kafka has no such broker configuration: {}", unknown.join(", ")));
+        warnings.push(format!(
+            "these keys are ignored, since Kafka has no such broker configuration: {}",
+            unknown.join(", ")
+        ));
     }
     warnings.extend(rules::oddities(values).iter().map(|reason| format!("Kafka refuses this configuration: {reason}")));
     Ok(warnings)

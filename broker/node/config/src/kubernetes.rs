@@ -58,7 +58,10 @@ impl Reference<'_> {
         let is_name =
             |text: &str| text.starts_with(is_letter) && text.chars().all(|char| is_letter(char) || ".-".contains(char));
         if !is_name(namespace) || !is_name(name) {
-            return Err("write NAMESPACE/NAME:KEY or NAME:KEY, with the names in lower case".to_owned());
+            return Err(
+                "write NAMESPACE/NAME:KEY or NAME:KEY as the Kubernetes reference, with the names in lower case"
+                    .to_owned(),
+            );
         }
         let resource = match self.kind {
             Kind::Secret => "secrets",
@@ -69,7 +72,8 @@ impl Reference<'_> {
 
     /// Joins the values of the matching keys, in the order of the keys.
     fn value_in(&self, object: &Value) -> Result<String, String> {
-        let pattern = glob(self.keys).ok_or_else(|| format!("{} is neither a key nor a pattern", self.keys))?;
+        let pattern =
+            glob(self.keys).ok_or_else(|| format!("{} is neither a key nor a pattern that matches keys", self.keys))?;
         let mut values = BTreeMap::new();
         for (key, value) in object["data"].as_object().into_iter().flatten() {
             if pattern.matches(key).map_err(|error| error.to_string())? {
@@ -137,8 +141,8 @@ mod tests {
             ("*.key", Err("the Secret has no key *.key")),
             ("a.*", Err("the value of a.p12 is not text")),
             ("damaged", Err("the value of damaged is not text")),
-            ("[a", Err("[a is neither a key nor a pattern")),
-            ("a|b", Err("a|b is neither a key nor a pattern")),
+            ("[a", Err("[a is neither a key nor a pattern that matches keys")),
+            ("a|b", Err("a|b is neither a key nor a pattern that matches keys")),
         ] {
             assert_eq!(secret("a", keys).value_in(&object), expected.map(str::to_owned).map_err(str::to_owned));
         }

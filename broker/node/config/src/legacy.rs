@@ -42,7 +42,8 @@ fn node_id(set: &mut BTreeMap<String, String>, warnings: &mut Vec<String>) -> Re
         let node_id = set.get("node.id").map_or("1", |id| id.trim());
         if !set.contains_key("zookeeper.connect") {
             warnings.push(format!(
-                "broker.id=-1 needs ZooKeeper to generate an id: a new node uses node.id={node_id}; set that instead"
+                "broker.id=-1 needs ZooKeeper to generate an id: a new node uses node.id={node_id}; set that instead \
+                 of broker.id=-1"
             ));
         }
     }

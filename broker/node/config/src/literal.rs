@@ -56,7 +56,7 @@ fn cure(dir: &str) -> Option<String> {
     } else if dir.contains(';') {
         "separate directories with commas"
     } else if dir.starts_with("file:") {
-        "write the path alone, without file:"
+        "write the path alone, without file: as a prefix"
     } else if has_drive || dir.contains('\\') {
         "write a path that is valid on this machine, with / between the directories"
     } else {

@@ -73,7 +73,9 @@ pub fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
     for (key, value) in set {
         *value = providers.replace(key, value, &mut objects, |_, place| match place {
             Place::Kubernetes(Reference { kind: Kind::Secret, .. }) if is_public(key) => {
-                Err("logs and DescribeConfigs show the value of this key, so it cannot come from a Secret".to_owned())
+                Err("logs and DescribeConfigs show the value of this key, so it cannot come from a Secret in \
+                     Kubernetes"
+                    .to_owned())
             }
             _ => Ok(()),
         })?;
@@ -99,7 +101,10 @@ impl Providers {
     pub fn resolve_for_mirror(&self, value: &str) -> Result<Option<String>, String> {
         let Some((name, place)) = whole_reference(value) else { return Ok(None) };
         let Some(provider) = self.0.get(name).filter(|provider| provider.allows_mirrors) else {
-            return Err(format!("the broker has no such provider with {KEY}.NAME.param.allow.mirrors=true"));
+            return Err(format!(
+                "the broker has no such provider with {KEY}.NAME.param.allow.mirrors=true, the setting that lets \
+                 mirrors use a config provider"
+            ));
         };
         let place = provider.place(name, place)?;
         provider.check_allows_mirror(&place)?;
@@ -116,7 +121,8 @@ impl Providers {
             return Ok(());
         }
         Err(format!(
-            "it is not a file within allowed.paths of a provider of the broker with {KEY}.NAME.param.allow.mirrors=true"
+            "it is not a file within allowed.paths of a config provider that mirrors may use. To let mirrors use a \
+             provider, set {KEY}.NAME.param.allow.mirrors=true on the broker"
         ))
     }
 
@@ -134,7 +140,9 @@ impl Providers {
                 if is_secret {
                     provider.check_allows(place)
                 } else {
-                    Err("a dynamic config may use a reference only for a password, a key or certificates".to_owned())
+                    Err("a dynamic config may use a config provider reference only for a password, a private key or \
+                         certificates"
+                        .to_owned())
                 }
             })?;
         }
@@ -150,8 +158,10 @@ impl Providers {
         check: impl Fn(&Provider, &Place<'_>) -> Result<(), String>,
     ) -> Result<String, ConfigError> {
         let mut lookup = |name: &str, place: &str| {
-            let provider =
-                self.0.get(name).ok_or_else(|| format!("{KEY} in the configuration file does not list {name}"))?;
+            let provider = self
+                .0
+                .get(name)
+                .ok_or_else(|| format!("{KEY} in the configuration file does not list {name} as a provider"))?;
             let place = provider.place(name, place)?;
             check(provider, &place)?;
             place.read(objects)
@@ -201,12 +211,19 @@ impl Provider {
     fn check_allows_mirror(&self, place: &Place<'_>) -> Result<(), String> {
         match place {
             Place::Variable(_) if self.allowed_variables.is_none() => {
-                Err("a provider for mirrors needs allowlist.pattern".to_owned())
+                Err("a provider for mirrors needs allowlist.pattern, which limits the environment variables that \
+                     mirrors may read"
+                    .to_owned())
             }
             Place::Key(..) | Place::File(_) if self.allowed_paths.is_empty() => {
-                Err("a provider for mirrors needs allowed.paths".to_owned())
+                Err("a provider for mirrors needs allowed.paths, which limits the files that mirrors may read"
+                    .to_owned())
             }
-            Place::Kubernetes(_) => Err("a mirror may not refer to Kubernetes: mount the Secret".to_owned()),
+            Place::Kubernetes(_) => Err(
+                "a mirror may not refer to Kubernetes objects in its configuration: mount the Secret as a file, and \
+                 refer to that file"
+                    .to_owned(),
+            ),
             _ => self.check_allows(place),
         }
     }
@@ -217,18 +234,24 @@ impl Provider {
             (Place::Variable(_), None) => return Ok(()),
             (Place::Variable(name), Some(pattern)) => {
                 let is_allowed = milena_jvm::Pattern::new(pattern).and_then(|it| it.matches(name)) == Ok(true);
-                return if is_allowed { Ok(()) } else { Err("allowlist.pattern does not allow it".to_owned()) };
+                return if is_allowed {
+                    Ok(())
+                } else {
+                    Err("the config provider's allowlist.pattern does not allow this environment variable".to_owned())
+                };
             }
             (Place::Key(path, _) | Place::File(path), _) => path,
             // No key limits these providers, so a request could use every Secret that the pod may read.
-            (Place::Kubernetes(_), _) => return Err("a dynamic config may not refer to Kubernetes".to_owned()),
+            (Place::Kubernetes(_), _) => {
+                return Err("a dynamic config may not refer to Kubernetes Secrets or ConfigMaps".to_owned());
+            }
         };
         let is_below = |allowed: &String| matches!((fs::canonicalize(path), fs::canonicalize(allowed)), (Ok(path), Ok(allowed)) if path.starts_with(&allowed));
         if !self.allowed_paths.is_empty() && !self.allowed_paths.iter().any(is_below) {
-            return Err("it is not a file within allowed.paths".to_owned());
+            return Err("it is not a file within allowed.paths of the config provider".to_owned());
         }
         if !fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() <= FILE_BYTES_MAX) {
-            return Err(format!("it is not a regular file of at most {FILE_BYTES_MAX} bytes"));
+            return Err(format!("the path is not a regular file of at most {FILE_BYTES_MAX} bytes"));
         }
         Ok(())
     }
@@ -241,7 +264,10 @@ impl Place<'_> {
             Self::Variable(name) => (std::env::var(name).ok(), name),
             Self::Key(path, key) => {
                 let bytes = fs::read(path).map_err(|error| error.to_string())?;
-                (properties::parse(&bytes).map_err(|_| "it is not a properties file")?.remove(*key), key)
+                (
+                    properties::parse(&bytes).map_err(|_| "the referenced file is not a properties file")?.remove(*key),
+                    key,
+                )
             }
             Self::File(path) => return fs::read_to_string(path).map_err(|error| error.to_string()),
             Self::Kubernetes(reference) => return objects.read(reference),

@@ -80,7 +80,7 @@ impl RemoteConfig {
         if keys.flag("encryption.enabled")? == Some(true) {
             return Err(keys.invalid(
                 "encryption.enabled",
-                "this broker does not encrypt objects; enable encryption on the bucket instead",
+                "this broker does not encrypt objects in remote storage; enable encryption on the bucket instead",
             ));
         }
         let location = keys.location(jvm)?;
@@ -88,13 +88,15 @@ impl RemoteConfig {
         let key_prefix = keys.text("key.prefix").unwrap_or_default().to_owned();
         let is_plain = key_prefix.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./=".contains(&byte));
         if !is_plain || key_prefix.split('/').rev().skip(1).any(|part| ["", ".", ".."].contains(&part)) {
-            return Err(keys.invalid("key.prefix", "it must be a relative path of letters, digits and -_.="));
+            return Err(keys.invalid("key.prefix", "the value must be a relative path of letters, digits and -_.="));
         }
         let cache_bytes = match keys.text("fetch.chunk.cache.size").map(str::parse::<i64>) {
             // Aiven's -1 means no limit, and this cache always has one.
             None | Some(Ok(-1)) => CACHE_BYTES,
             Some(Ok(bytes @ 1..)) => bytes as u64,
-            Some(_) => return Err(keys.invalid("fetch.chunk.cache.size", "it must be a positive number of bytes")),
+            Some(_) => {
+                return Err(keys.invalid("fetch.chunk.cache.size", "the value must be a positive number of bytes"));
+            }
         };
         Ok(Some(Self {
             location,
@@ -165,7 +167,7 @@ mod tests {
             (AZURE, "storage.azure.account.name=a", "az://c/"),
             (AZURE, "storage.azure.sas.token=hidden storage.azure.endpoint.url=https://e", "az://c/"),
             (AZURE, "storage.azure.connection.string=AccountName=a;AccountKey=hidden", "az://c/"),
-            (AZURE, "storage.azure.sas.token=hidden", "account.name: it must be set"),
+            (AZURE, "storage.azure.sas.token=hidden", "account.name: this key must be set"),
             (AZURE, "storage.azure.connection.string=hidden", "Name=value"),
             (AZURE, "storage.azure.connection.string=hidden storage.azure.account.key=hidden", "be combined"),
             (AZURE, "storage.azure.account.name=a storage.proxy.password=hidden", "SOCKS"),

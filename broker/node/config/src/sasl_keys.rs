@@ -6,7 +6,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
         "the system's Kerberos library renews tickets from the keytab",
         &["sasl.kerberos.kinit.", "sasl.kerberos.min.time.", "sasl.kerberos.ticket."],
     ),
-    ("Milena does not use a token's scope", &["sasl.oauthbearer.scope.claim.name"]),
+    ("Milena does not use an OAuth token's scope", &["sasl.oauthbearer.scope.claim.name"]),
     (
         "requests to an identity provider use fixed timeouts and renewal times",
         &["sasl.login.connect.", "sasl.login.read.", "sasl.login.refresh."],

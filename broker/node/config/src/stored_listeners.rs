@@ -13,8 +13,8 @@ const LISTENERS: &str = "listeners";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
 /// The advice that follows a refusal.
-pub const REMEDY: &str = "Copy the dynamic value into the configuration file, and adapt advertised.listeners. To \
-    change the listeners afterwards, first delete the dynamic config with kafka-configs.sh";
+pub const REMEDY: &str = "Copy the dynamic value into the configuration file, and adapt advertised.listeners to it. To \
+     change the listeners afterwards, first delete the dynamic config with kafka-configs.sh";
 
 /// Names a listener of the file that Kafka would not open, or not in that way.
 pub fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<String> {

@@ -42,7 +42,7 @@ impl TlsListeners {
             let role = if is_between_nodes { Role::Node } else { Role::Listener };
             let settings = Settings::read_under(&keys_of(&config.static_config, name, protocol), &config.jvm, role)?;
             if served.contains_key(name) && !settings.has_keystore() {
-                return Err("it has no certificate: set ssl.keystore.location or ssl.keystore.key".into());
+                return Err("the listener has no certificate: set ssl.keystore.location or ssl.keystore.key".into());
             }
             let keys = of_listener(&config.static_config, name);
             let rules =
@@ -87,7 +87,8 @@ impl TlsListeners {
         let mut warnings = Vec::new();
         if !unused.is_empty() {
             let which = if self.0.is_empty() { "" } else { " with this name in lower case" };
-            warnings.push(format!("accepted without effect, since no listener{which} uses TLS: {unused}"));
+            warnings
+                .push(format!("these keys are accepted without effect, since no listener{which} uses TLS: {unused}"));
         }
         let asks = set.get("ssl.client.auth").is_some_and(|value| value.trim() != "none");
         for (name, listener) in &self.0 {
@@ -146,8 +147,8 @@ impl TlsListeners {
                 (Ok((settings, Some(error))), _) => {
                     tracing::warn!(
                         "Other nodes may reject the listener {name}: {error}. The listener starts with the dynamic \
-                         configs in security.properties, next to the metadata log; move that file away to use the \
-                         keystore and truststore from the configuration file"
+                         configs in security.properties, a file next to the metadata log. To use the keystore and \
+                         truststore from the configuration file instead, move security.properties away"
                     );
                     settings
                 }

@@ -156,7 +156,7 @@ impl Brokers {
         let mut answer = stream.receive(ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         frame::parse_response_header(&mut answer, 0).map_err(invalid)?;
         if answer.try_get_i16() == Ok(ResponseError::RebootstrapRequired.code()) {
-            return Err(io::Error::other("a different broker responds at its address"));
+            return Err(io::Error::other("a different broker responds at its address than the metadata lists"));
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Brokers {
         let listener = &self.listener;
         match self.address(broker) {
             Ok((_, host, port)) => format!("{listener}://{host}:{port}"),
-            Err(_) => format!("it is fenced, or has no listener {listener}"),
+            Err(_) => format!("that broker is fenced, or has no listener {listener}"),
         }
     }
 

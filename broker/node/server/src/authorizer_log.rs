@@ -36,7 +36,7 @@ impl AuthorizerLog {
         }
         let Some(omitted) = self.window.lock().admit(clock.monotonic().as_secs()) else { return };
         if omitted > 0 {
-            tracing::info!(target: LOGGER, "{omitted} more denials were not logged");
+            tracing::info!(target: LOGGER, "{omitted} more denials by the authorizer were not logged");
         }
         tracing::info!(target: LOGGER, "{}", line(api, action, name, rule));
     }

@@ -35,15 +35,18 @@ impl DenseRequests {
     ) -> Result<SemaphorePermit<'_>, &'static str> {
         // No client sends these with such rows.
         if matches!(ApiKey::try_from(key), Ok(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)) {
-            return Err("this API would let the client hold that memory indefinitely");
+            return Err("this API gets no extra memory, since the client could hold that memory indefinitely");
         }
         let _place = self
             .waiting
             .try_acquire_many(frame_bytes as u32)
-            .map_err(|_| "too many such requests are already waiting")?;
+            .map_err(|_| "too many such requests are already waiting for extra memory")?;
         let permit =
             tokio::time::timeout(PATIENCE, self.served.acquire_many(decoded_bytes.min(SERVED_BYTES_MAX) as u32)).await;
-        permit.ok().and_then(Result::ok).ok_or("other such requests use all the memory reserved for them")
+        permit
+            .ok()
+            .and_then(Result::ok)
+            .ok_or("other such requests use all the memory reserved for requests with many small entries")
     }
 }
 
@@ -58,8 +61,11 @@ mod tests {
         assert!(dense.admit(ApiKey::Fetch as i16, 1, 9).await.is_err());
         let all = dense.admit(metadata, 1, usize::MAX).await.unwrap();
         let (first, second) = tokio::join!(dense.admit(metadata, WAITING_BYTES_MAX, 9), dense.admit(metadata, 1, 9));
-        assert_eq!(first.unwrap_err(), "other such requests use all the memory reserved for them");
-        assert_eq!(second.unwrap_err(), "too many such requests are already waiting");
+        assert_eq!(
+            first.unwrap_err(),
+            "other such requests use all the memory reserved for requests with many small entries"
+        );
+        assert_eq!(second.unwrap_err(), "too many such requests are already waiting for extra memory");
         drop(all);
         assert!(dense.admit(metadata, 1, 9).await.is_ok());
     }

@@ -121,7 +121,10 @@ pub async fn append(
     }
     if batch.len() > limit {
         let cure = format!("Raise max.message.bytes of the topic {name}, which is {limit}");
-        return Ok(Appended::TooLarge(format!("The change needs {} bytes in the topic. {cure}.", batch.len())));
+        return Ok(Appended::TooLarge(format!(
+            "The change to the schema registry needs {} bytes in the topic. {cure}.",
+            batch.len()
+        )));
     }
 
     let question = Question::Append { at, broker: node.id, patience_ms: patience.as_millis() as u64 };
@@ -139,7 +142,7 @@ pub async fn append(
 pub async fn create_topic(node: &Node) -> Result<(), Failure> {
     node.mirrors.check_name_is_free(&node.image(), node.config.schema_topic()).map_err(Failure::lasting)?;
     let created = Box::pin(registry_topic::create(node, node.config.schema_topic())).await;
-    created.map_err(|reason| Failure::passing(format!("the topic cannot be created: {reason}")))
+    created.map_err(|reason| Failure::passing(format!("the schema registry's topic cannot be created: {reason}")))
 }
 
 /// Why the topic could lose schemas, and how to fix that. `None` if the topic is suitable or does not exist.
@@ -148,8 +151,8 @@ pub fn unfitness(node: &Node) -> Option<String> {
     let partitions = image.topics.by_name(name)?.partition_count();
     if partitions != 1 {
         return Some(format!(
-            "the topic {name} has {partitions} partitions, but only the first one is read. Copy the schemas into a \
-             topic with one partition, and set schema.registry.topic to that topic"
+            "the topic {name} has {partitions} partitions, but the schema registry reads only the first one. Copy the \
+             schemas into a topic with one partition, and set schema.registry.topic to that topic"
         ));
     }
     node.log_config(&image, name).cleanup_policy.delete.then(|| {

@@ -65,13 +65,15 @@ impl Paused {
             if let Some(changed) = changes(&former, &now) {
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "The replaced metadata changed the settings of topic {topic} from \"{former}\" to \"{now}\""
+                    "The cluster metadata was replaced by a recovery or a restore. This changed the settings of topic \
+                     {topic} from \"{former}\" to \"{now}\""
                 );
                 if was_tiered(&former) && !image.is_tiered(&topic) {
                     tracing::error!(
                         target: "kafka.log.LogManager",
-                        "Topic {topic} used tiered storage, but it is disabled in the replaced metadata. Consumers \
-                         skip the topic's records in remote storage until you set remote.storage.enable=true again"
+                        "Topic {topic} used tiered storage, but tiered storage is disabled for it in the restored or \
+                         recovered metadata. Consumers skip the topic's records in remote storage until you set \
+                         remote.storage.enable=true again"
                     );
                 }
                 paused.insert(topic, changed);
@@ -89,7 +91,7 @@ impl Paused {
             tracing::warn!(
                 target: "kafka.log.LogManager",
                 "Retention and compaction of {topic} are paused because their settings changed when the metadata was \
-                 replaced. Correct the settings, or remove {} and restart to accept them",
+                 replaced by a recovery or a restore. Correct the settings, or remove {} and restart to accept them",
                 file.display()
             );
         }

@@ -117,7 +117,7 @@ impl Successors {
             "This broker rejects requests for committed offsets and end offsets: neither a controller nor the in-sync \
              replicas confirm that it is still the leader. Start the nodes that are down, or repair the network. With \
              unconfirmed.leader.reads.enable=true the broker would respond as Apache Kafka does, at the risk of stale \
-             offsets. Do not restart it to set that key: it cannot start without a quorum"
+             offsets. Do not restart the broker to set that key: it cannot start without a controller quorum"
         );
     }
 

@@ -48,7 +48,7 @@ pub enum MoveError {
     #[error(transparent)]
     Target(DiskError),
     /// The log is known to be corrupt. Its copy would not show that.
-    #[error("the log is corrupt; start the move again after its repair")]
+    #[error("the log is corrupt; start the move between log dirs again after the log is repaired")]
     Corrupt,
     /// An earlier failure took the log offline, or its topic was deleted.
     #[error("the log is offline")]

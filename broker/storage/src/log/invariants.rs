@@ -18,7 +18,7 @@ impl Log {
     /// Before a segment begins at `base_offset`.
     pub(super) fn check_roll(&self, base_offset: Offset) -> Result<(), BrokenInvariant> {
         let end = self.log_end_offset;
-        invariant!(base_offset >= end, "a new segment begins at {base_offset}, below the log end {end}");
+        invariant!(base_offset >= end, "a new segment begins at offset {base_offset}, below the log end offset {end}");
         Ok(())
     }
 
@@ -27,11 +27,12 @@ impl Log {
         let start = self.log_start_offset;
         invariant!(
             first_base <= high_watermark,
-            "retention removes up to {first_base}, above the high watermark {high_watermark}"
+            "retention would remove records up to offset {first_base}, above the high watermark {high_watermark}"
         );
         invariant!(
             first_base <= start || !self.config.remote_storage_enable,
-            "retention removes up to {first_base}, above the local start {start} of a tiered log"
+            "retention would remove records up to offset {first_base}, above the local log start offset {start} of a \
+             tiered log"
         );
         Ok(())
     }
@@ -41,11 +42,11 @@ impl Log {
         let end = self.log_end_offset;
         invariant!(
             self.leader_epochs.entries().last().is_none_or(|last| last.start_offset < end),
-            "a truncation to {end} keeps a leader epoch that begins there or later"
+            "after a truncation to offset {end}, the log still has a leader epoch that begins at that offset or later"
         );
         invariant!(
             self.snapshots.last().is_none_or(|newest| *newest <= end),
-            "a truncation to {end} keeps a later producer snapshot"
+            "after a truncation to offset {end}, the log still has a producer snapshot of a later offset"
         );
         Ok(())
     }
@@ -55,7 +56,8 @@ impl Log {
         let latest = self.leader_epochs.latest().unwrap_or(-1);
         invariant!(
             latest >= leader_epoch || self.log_end_offset < 0,
-            "the leader of epoch {leader_epoch} has a log whose last epoch is {latest}"
+            "this broker became the leader in epoch {leader_epoch}, but the last leader epoch in its log is only \
+             {latest}"
         );
         Ok(())
     }
@@ -78,7 +80,8 @@ pub(super) fn check_swap(cleaned: &CleanedSegment) -> Result<(), BrokenInvariant
     let base_offset = cleaned.segment.base_offset();
     invariant!(
         cleaned.replaced.first().is_some_and(|first| first.base_offset() == base_offset),
-        "the cleaned segment at {base_offset} does not begin where its first source does"
+        "the compacted segment at offset {base_offset} does not have the base offset of the first segment that it \
+         replaces"
     );
     Ok(())
 }

@@ -217,7 +217,7 @@ impl Mending {
     pub fn fill(&mut self, piece: &Piece) -> Result<(), ScrubError> {
         let Some(Step::Lost(offsets) | Step::Gap(offsets)) = self.steps.front_mut() else { return Ok(()) };
         let unfit = |reason: &dyn std::fmt::Display| {
-            ScrubError::Unfit(format!("the copied batches do not fit into the log: {reason}"))
+            ScrubError::Unfit(format!("the batches copied from another replica do not fit into the log: {reason}"))
         };
         if self.view.may_have_holes {
             return Err(unfit(&"the log is compacted"));
@@ -234,7 +234,7 @@ impl Mending {
             |header: &BatchHeader| header.base_offset >= self.next_offset && header.next_offset() <= piece.end_offset;
         if whole_bytes < piece.batches.len() || piece.end_offset > offsets.end || !headers.iter().all(is_within) {
             return Err(unfit(&format_args!(
-                "they do not match the requested offsets {} to {}",
+                "the batches do not match the requested offsets {} to {}",
                 offsets.start,
                 offsets.end - 1
             )));

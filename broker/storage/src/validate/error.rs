@@ -162,7 +162,7 @@ pub enum ValidationError {
         timestamp: Timestamp,
     },
     /// 2 CORRUPT_MESSAGE, from a leader only: batches that do not follow each other.
-    #[error("batch at offset {offset} after one that ends at {last_offset}")]
+    #[error("offsets are out of order: a batch at offset {offset} follows a batch that ends at offset {last_offset}")]
     OffsetsOutOfOrder {
         /// First offset of the later batch.
         offset: Offset,

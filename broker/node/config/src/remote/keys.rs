@@ -23,7 +23,7 @@ impl<'a> Keys<'a> {
 
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
         let parsed = self.text(key).map(|value| value.to_lowercase().parse::<bool>());
-        parsed.transpose().map_err(|_| self.invalid(key, "it must be true or false"))
+        parsed.transpose().map_err(|_| self.invalid(key, "the value must be true or false"))
     }
 
     pub(super) fn invalid(&self, key: &str, reason: &str) -> ConfigError {
@@ -59,9 +59,10 @@ impl<'a> Keys<'a> {
     fn s3(&self, bucket: &str, jvm: &JvmOptions) -> Result<S3Config, ConfigError> {
         let (id, secret) = (self.owned("storage.aws.access.key.id"), self.owned("storage.aws.secret.access.key"));
         if id.is_some() != secret.is_some() {
-            return Err(
-                self.invalid("storage.aws.access.key.id", "it must be set together with storage.aws.secret.access.key")
-            );
+            return Err(self.invalid(
+                "storage.aws.access.key.id",
+                "this key must be set together with storage.aws.secret.access.key",
+            ));
         }
         let endpoint = self.owned("storage.s3.endpoint.url");
         // Amazon's certificate does not cover a host with the dots of such a name.
@@ -114,14 +115,15 @@ impl<'a> Keys<'a> {
         match self.text(CONNECTION_STRING) {
             Some(_) if has_parts => Err(self.invalid(
                 CONNECTION_STRING,
-                "it cannot be combined with the account name, account key, SAS token or endpoint",
+                "a connection string cannot be combined with the account name, account key, SAS token or endpoint",
             )),
             Some(text) => {
                 with_connection_string(config, text).map_err(|reason| self.invalid(CONNECTION_STRING, reason))
             }
             None if config.account.is_some() || (config.sas_token.is_some() && config.endpoint.is_some()) => Ok(config),
             None => {
-                let reason = "it must be set, unless there is a connection string, or a SAS token and an endpoint";
+                let reason =
+                    "this key must be set, unless there is a connection string, or a SAS token and an endpoint";
                 Err(self.invalid("storage.azure.account.name", reason))
             }
         }
@@ -151,7 +153,7 @@ impl<'a> Keys<'a> {
 fn with_connection_string(mut config: AzureConfig, text: &str) -> Result<AzureConfig, &'static str> {
     let (mut protocol, mut suffix) = ("https", "core.windows.net");
     for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
-        let (name, value) = part.split_once('=').ok_or("each part must be Name=value")?;
+        let (name, value) = part.split_once('=').ok_or("each part must be Name=value in a connection string")?;
         match name.to_ascii_lowercase().as_str() {
             "accountname" => config.account = Some(value.to_owned()),
             "accountkey" => config.key = Some(value.to_owned()),
@@ -161,15 +163,15 @@ fn with_connection_string(mut config: AzureConfig, text: &str) -> Result<AzureCo
             "endpointsuffix" => suffix = value,
             "queueendpoint" | "tableendpoint" | "fileendpoint" => {}
             name if name.ends_with("secondaryendpoint") => {}
-            _ => return Err("it has an unknown part, such as UseDevelopmentStorage"),
+            _ => return Err("the connection string has an unknown part, such as UseDevelopmentStorage"),
         }
     }
 
     if config.key.is_some() == config.sas_token.is_some() {
-        return Err("it needs either AccountKey or SharedAccessSignature");
+        return Err("the connection string needs either AccountKey or SharedAccessSignature");
     }
     if config.endpoint.is_none() {
-        let account = config.account.as_ref().ok_or("it needs AccountName or BlobEndpoint")?;
+        let account = config.account.as_ref().ok_or("the connection string needs AccountName or BlobEndpoint")?;
         config.endpoint = Some(format!("{protocol}://{account}.blob.{suffix}"));
     }
     Ok(config)

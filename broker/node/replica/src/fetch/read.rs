@@ -289,7 +289,11 @@ impl Read<'_> {
                 || row.partition.as_ref().is_some_and(|partition| partition.may_report_later())
                 || slots.waiter.has_changed(slot)
                 || Some(self.host.newest_image().offset) != metadata_offset;
-            assert!(holds, "a fetch has missed a change from {offsets:?} to {:?} for {:?}", row.outcome, row.wanted);
+            assert!(
+                holds,
+                "a fetch session has missed a change of a partition's offsets from {offsets:?} to {:?} for {:?}",
+                row.outcome, row.wanted
+            );
         }
     }
 

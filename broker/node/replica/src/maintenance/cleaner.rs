@@ -237,7 +237,9 @@ impl Shared {
                 if stats.held_batches > 0 {
                     tracing::info!(
                         target: TARGET,
-                        "{} keeps {} batches of tombstones and markers beyond delete.retention.ms: a replica has compacted only the offsets below {}",
+                        "{} keeps {} batches of tombstones and transaction markers beyond delete.retention.ms, \
+                         because they can be removed only after every replica has compacted them: a replica has \
+                         compacted only the offsets below {}",
                         partition.topic_partition, stats.held_batches, partition.published().cleaned_everywhere
                     );
                 }
@@ -343,7 +345,7 @@ impl Shared {
                     | StorageError::DirectoryInUse(_)
                     | StorageError::OffsetOutOfRange(_),
                 ) => {
-                    unreachable!("a replacement names no topic and no offset")
+                    unreachable!("replacing a compacted segment cannot fail with a topic id error or an offset error")
                 }
             }
         }
@@ -366,7 +368,10 @@ impl Shared {
             }
             CleaningError::Read(ReadError::Corrupt(damage)) => _ = partition.on_damage(&damage),
             CleaningError::Read(ReadError::Undecodable(reason)) => {
-                tracing::warn!(target: TARGET, "{name} is marked as uncleanable until the broker restarts: {reason}");
+                tracing::warn!(
+                    target: TARGET,
+                    "{name} is marked as uncleanable until the broker restarts, so it is not compacted: {reason}"
+                );
                 let attempt = (partition.log_dir(), log.config().record_bytes_max());
                 self.logs.uncleanable.lock().insert(key(partition), attempt);
             }

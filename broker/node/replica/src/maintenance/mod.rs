@@ -169,7 +169,8 @@ impl Due {
                 let name = &partition.topic_partition;
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "Cannot truncate {name} to the offset at which its mirror stopped. The broker will retry: {error}"
+                    "Cannot truncate {name} to the offset at which its mirror stopped copying from the source \
+                     cluster. The broker will retry: {error}"
                 );
             }
             if self.retention {
@@ -237,8 +238,8 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) 
         tracing::warn!(
             target: "kafka.log.UnifiedLog",
             "[UnifiedLog partition={}] The topic uses tiered storage, but this broker has no remote storage \
-             configured. While it is the leader, it deletes no records. Configure remote storage and restart the \
-             broker",
+             configured. While this broker is the leader, it deletes no records of the partition. Configure remote \
+             storage and restart the broker",
             partition.topic_partition
         );
     }

@@ -22,8 +22,9 @@ impl SingleReplicas {
                 *advised = factor;
                 tracing::warn!(
                     target: "kafka.server.KafkaServer",
-                    "{name} has only one replica, so {users} stop when one broker is down. To add replicas, run: \
-                     milena replicate --replication-factor {factor} --topic {name} --bootstrap-server HOST:PORT"
+                    "{name} has only one replica, so {users} stop working when the broker with that replica is down. \
+                     To add replicas, run: milena replicate --replication-factor {factor} --topic {name} \
+                     --bootstrap-server HOST:PORT"
                 );
             }
         }

@@ -30,7 +30,8 @@ impl Replicas {
                 let stray = self.keep_copy(
                     log_dir,
                     copy,
-                    "exists in several log dirs, and the metadata does not assign it to this one",
+                    "exists in several log dirs, and the metadata does not assign the partition to the log dir of \
+                     this copy",
                 );
                 found.strays.extend(stray.map(|stray| (key, stray)));
             }
@@ -67,7 +68,8 @@ impl Replicas {
                 if self.directories.promote(log_dir, &copy) {
                     tracing::warn!(
                         target: "kafka.log.LogManager",
-                        "{} is the only copy of its partition, so the broker uses it as the partition's log",
+                        "{} was left by an interrupted move between log dirs or an interrupted rebuild. It is the \
+                         only copy of its partition, so the broker uses it as the partition's log",
                         copy.path.display()
                     );
                     found.logs.insert(key, log_dir);
@@ -102,8 +104,9 @@ impl Replicas {
         for &log_dir in &returned {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "{} contains logs that the metadata assigns to another disk. They may be outdated, so a replica with a \
-                 longer log is preferred as leader. Start all brokers that have replicas of these partitions",
+                "{} contains logs that the metadata assigns to another disk, so this disk was probably absent while \
+                 the broker ran. These logs may be outdated, so a replica with a longer log is preferred as leader. \
+                 Start all brokers that have replicas of these partitions",
                 self.directories.path(log_dir).display()
             );
         }

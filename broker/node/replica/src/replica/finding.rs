@@ -237,7 +237,8 @@ impl Replicas {
             ),
             (Verdict::Waits(_), ..) if traces.others == Others::Undecided => tracing::warn!(
                 target: "kafka.log.LogManager",
-                "{name} has no log on this broker. It will be replicated when another replica becomes the leader"
+                "{name} has no log on this broker. The partition will be replicated to this broker when another \
+                 replica becomes the leader"
             ),
             (_, Some(stray), _) => tracing::error!(
                 target: "kafka.log.LogManager",

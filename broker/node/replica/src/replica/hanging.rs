@@ -140,7 +140,7 @@ pub async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch:
                 tracing::warn!(
                     target: "kafka.log.LogManager",
                     "Log dir {path} is not responding: a write or sync has been blocked for {} ms. Other in-sync \
-                     replicas take over until it completes. Check the disk",
+                     replicas take over its partitions until the write or sync completes. Check the disk",
                     patience.as_millis()
                 );
                 progress.has_begun_to_hang.notify_waiters();

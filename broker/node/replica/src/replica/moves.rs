@@ -30,7 +30,7 @@ pub enum AlterLogDirError {
     #[error("the log dir is not in this broker's log.dirs")]
     LogDirNotFound,
     /// With the id of the move its directory's name would be too long.
-    #[error("the topic's name is too long")]
+    #[error("the topic's name is too long for a move between log dirs")]
     NameTooLong,
     /// It takes no new partitions (KIP-1066).
     #[error("the log dir is cordoned")]

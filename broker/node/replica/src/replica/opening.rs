@@ -297,7 +297,8 @@ impl Replicas {
             tracing::warn!(
                 target: "kafka.log.LogManager",
                 "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. Replicas \
-                 repair each other only from milena.version 5 on (see docs/recovery.md)",
+                 repair each other only from milena.version 5 on, and this cluster has a lower version (see \
+                 docs/recovery.md)",
                 log.topic_partition(), reader.log_start_offset() - 1
             );
             log.give_up_below(Offset::MAX)?;

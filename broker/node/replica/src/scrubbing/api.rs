@@ -151,7 +151,10 @@ pub(super) fn encode(reply: &Reply) -> serde_json::Result<Vec<u8>> {
 pub(super) fn decode(mut body: Bytes) -> Reply {
     let unreadable = || "its response cannot be decoded".to_owned();
     if body.try_get_i16().map_err(|_| unreadable())? != 0 {
-        return Err("it rejected the request; the brokers need the ClusterAction permission on the cluster".to_owned());
+        return Err(
+            "the other broker rejected the request; the brokers need the ClusterAction permission on the cluster"
+                .to_owned(),
+        );
     }
     let len = body.try_get_u32().map_err(|_| unreadable())?;
     let (json, batches) = body.split_at_checked(len as usize).ok_or_else(unreadable)?;

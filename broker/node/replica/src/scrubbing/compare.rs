@@ -174,7 +174,7 @@ impl Scrubber {
     ) -> Result<Vec<Digest>, String> {
         let mut up_to_now = question.clone();
         let Method::LiveKeys { end, .. } = &mut up_to_now.method else {
-            return Err("the request is not a comparison of keys".to_owned());
+            return Err("the replica check request does not ask for a comparison of record keys".to_owned());
         };
         let mut later = std::mem::replace(end, status.last_stable_offset).max(status.log_start_offset)..*end;
         let unreadable = |error| format!("the old log cannot be read: {error}");
@@ -202,7 +202,7 @@ impl Scrubber {
             Party::Old(_, status) => Ok(status.clone()),
             Party::Replica(broker) => match self.ask(*broker, place, Ask::Status).await? {
                 Answer::Status(status) => Ok(status),
-                _ => Err(format!("broker {broker} did not return its status")),
+                _ => Err(format!("broker {broker} did not return the status of its replica")),
             },
         }
     }
@@ -237,7 +237,7 @@ impl Scrubber {
             }
             Party::Replica(broker) => match self.run_job(*broker, place, Job::Digest(question, urgency)).await? {
                 Answer::Digest(digest) => Ok(digest),
-                _ => Err(format!("broker {broker} did not return a digest")),
+                _ => Err(format!("broker {broker} did not return a digest (checksum) of its records")),
             },
         }
     }
@@ -255,7 +255,7 @@ fn question(
         _ => None,
     };
     if let Some((broker, end)) = comparison.parties.iter().zip(statuses).find_map(is_behind) {
-        return Err(format!("broker {broker} has committed only the offsets below {end}"));
+        return Err(format!("the replica on broker {broker} is behind: it has committed only the offsets below {end}"));
     }
     if !round.is_of_keys {
         return Ok(Question { offsets: start..round.offsets.end, method: Method::Batches, secret });

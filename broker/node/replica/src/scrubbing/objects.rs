@@ -139,15 +139,19 @@ impl Objects<'_> {
             None => self.upload_index().await?,
         };
         if !is_uploaded {
-            return Err(
-                TierError::from(first.damaged("it is missing or incomplete, and there is no local copy")).into()
-            );
+            return Err(TierError::from(first.damaged(
+                "the object is missing or incomplete, and there is no local copy of its segment to upload again",
+            ))
+            .into());
         }
 
         let (name, offsets) = (self.copy.name, segment.base..segment.extent.end);
         let reason = format!("the object {first} was missing or incomplete");
-        let sentence =
-            format!("The offsets {} to {} of {name} were uploaded again: {reason}", offsets.start, offsets.end - 1);
+        let sentence = format!(
+            "The offsets {} to {} of {name} were uploaded again to remote storage: {reason}",
+            offsets.start,
+            offsets.end - 1
+        );
         tracing::warn!(target: "kafka.log.remote.RemoteLogManager", "{sentence}");
         let (time_ms, topic, partition) = (self.node.now(), name.topic.to_string(), name.partition);
         self.node.replicas.host().integrity.note_repair(Repair {

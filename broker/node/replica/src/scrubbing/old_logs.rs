@@ -128,7 +128,7 @@ impl Scrubber {
             Check::Compare(broker) => broker,
             Check::HasLost(offsets) => return lost(offsets),
             Check::Wait if old.are_losses_recorded => {
-                return Err("no in-sync replica that has all its segments is responding".to_owned());
+                return Err("every in-sync replica is either not responding or missing some of its segments".to_owned());
             }
             Check::Wait => return Err("a replica is not responding, or is missing its oldest segments".to_owned()),
         };
@@ -156,7 +156,7 @@ impl Scrubber {
         {
             Check::Compare(_) => {}
             Check::HasLost(offsets) => return lost(offsets),
-            Check::Wait => return Err(format!("broker {broker} has lost its oldest segments")),
+            Check::Wait => return Err(format!("broker {broker} has lost its oldest segments of this partition")),
         }
         let uncertain = |reason| Ok(Some(Kept { reason, is_alarm: false }));
         match outcome {
@@ -173,9 +173,10 @@ impl Scrubber {
             Outcome::Different(Difference { ranges, gaps, is_of_keys }) => {
                 let offsets = describe(&ranges[1]);
                 let doubt = if log.has_restarted && gaps[1].is_empty() {
-                    "this log may have lost records in a power failure"
+                    "this broker's old log may have lost records in a power failure"
                 } else if is_of_keys && new.first_dirty_offset > Some(marker.last_stable_offset) {
-                    "that broker may already have removed later tombstones"
+                    "compaction on that broker may already have removed later tombstones, which would explain the \
+                     difference"
                 } else {
                     let reason = format!("broker {broker} has different records at the offsets {offsets}");
                     return Ok(Some(Kept { reason, is_alarm: true }));
@@ -183,7 +184,10 @@ impl Scrubber {
                 uncertain(format!("broker {broker} differs at the offsets {offsets}, but {doubt}"))
             }
             Outcome::Damaged(damage) => match (damage[0].first(), damage[1].first()) {
-                (Some(own), _) => uncertain(format!("the old log is corrupt and cannot be compared: {}", own.reason)),
+                (Some(own), _) => uncertain(format!(
+                    "the old log is corrupt and cannot be compared with the current replicas: {}",
+                    own.reason
+                )),
                 // That replica may be repaired.
                 (None, other) => Err(format!("broker {broker}: {}", other.map_or("", |other| &other.reason))),
             },

@@ -350,7 +350,7 @@ impl Scrubber {
             match turns.take(place) {
                 Some(turn) => return Ok(turn),
                 None if began.elapsed() > wait_max => {
-                    return Err(Failure::cheap("the log cleaner is compacting its log"));
+                    return Err(Failure::cheap("the log cleaner is compacting the partition's log"));
                 }
                 None => self.check_running()?,
             }

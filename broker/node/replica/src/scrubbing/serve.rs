@@ -164,7 +164,7 @@ impl Scrubber {
         };
         timeout(CLEANER_TIMEOUT, is_free).await.map_err(|_| {
             host.holds.end((place, id));
-            "its log cleaner did not pause in time".to_owned()
+            "that broker's log cleaner did not pause in time".to_owned()
         })
     }
 
@@ -173,7 +173,7 @@ impl Scrubber {
         self.host()
             .holds
             .renew((place, id), self.host().monotonic())
-            .ok_or_else(|| "its log changed during the operation".to_owned())
+            .ok_or_else(|| "its log changed during the verification or repair".to_owned())
     }
 
     async fn start_of_copy(&self, place: Place, id: u64) -> Reply {
@@ -192,7 +192,7 @@ impl Scrubber {
         let piece = piece.await.map_err(|error| error.to_string())?;
 
         if start < self.held(place, id)?.first_base_offset() {
-            return Err(format!("retention deleted offset {start} during the copy"));
+            return Err(format!("retention deleted offset {start} while the log was being copied"));
         }
         if piece.end_offset <= start {
             self.host().change_findings(place, |findings| findings.suspects.insert(start));

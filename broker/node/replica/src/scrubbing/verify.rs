@@ -55,7 +55,8 @@ impl Scrubber {
         request: &Request,
     ) -> Result<Option<Verification>, (ResponseError, String)> {
         if !self.is_enabled() {
-            let message = "The comparison needs milena.version 5. Raise it with: milena features upgrade --feature milena.version=5";
+            let message = "The comparison of replicas needs milena.version 5. Raise it with: milena features upgrade \
+                 --feature milena.version=5";
             return Err((ResponseError::UnsupportedVersion, message.to_owned()));
         }
         let topic_id = self.node.image().topics.by_name(&request.topic).map(|topic| topic.id);
@@ -163,8 +164,8 @@ impl Scrubber {
         match verification.verdict {
             Verdict::Different => tracing::error!(
                 target: TARGET,
-                "The replicas of {name} differ, and nothing was changed. {finding}. Choose the correct replica with: \
-                 milena verify --topic {} --partition {} --prefer BROKER",
+                "The replicas of {name} differ, and nothing was changed on any of them. {finding}. Choose the correct \
+                 replica with: milena verify --topic {} --partition {} --prefer BROKER",
                 name.topic, name.partition
             ),
             Verdict::Damaged => tracing::error!(
@@ -218,7 +219,12 @@ impl<'a> Pass<'a> {
             pass.find(Verdict::NotSeen, format!("The replica on broker {broker} is not in sync"));
         }
         if let Some(broker) = prefer.filter(|_| first.is_none()) {
-            pass.find(Verdict::NotSeen, format!("Broker {broker} has no in-sync replica, so it cannot be preferred"));
+            pass.find(
+                Verdict::NotSeen,
+                format!(
+                    "Broker {broker} has no in-sync replica of this partition, so it cannot be preferred with --prefer"
+                ),
+            );
         }
         pass
     }
@@ -389,7 +395,9 @@ impl<'a> Pass<'a> {
             if status.lost_from.is_some() {
                 let mut findings = Vec::new();
                 self.heal(vec![(broker, Job::Heal)], &mut findings).await;
-                let way_out = format!(". To declare these records lost, verify the partition with --prefer {broker}");
+                let way_out = format!(
+                    ". To declare these records lost, run milena verify for the partition with --prefer {broker}"
+                );
                 let way_out = if self.partition.leader_epoch().is_some() && broker == self.scrubber.node.id {
                     &*way_out
                 } else {
@@ -398,7 +406,7 @@ impl<'a> Pass<'a> {
                 for finding in findings {
                     self.find(
                         Verdict::Damaged,
-                        format!("Broker {broker} has lost its oldest segments. {finding}{way_out}"),
+                        format!("Broker {broker} has lost its oldest segments of this partition. {finding}{way_out}"),
                     );
                 }
             }

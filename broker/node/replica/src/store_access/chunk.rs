@@ -118,7 +118,8 @@ impl CachedChunk {
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<Option<(FileRange, Offset)>, TierError> {
-        let lacks = || self.object.damaged("it does not contain an offset that its index lists");
+        let lacks =
+            || self.object.damaged("the object does not contain an offset that the segment's index lists for it");
         let span = self.spans.holding(offset).ok_or_else(lacks)?;
         let first = if span.is_shared {
             span.find(&self.read(std::slice::from_ref(span))?, offset).ok_or_else(lacks)?

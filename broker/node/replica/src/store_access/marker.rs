@@ -23,7 +23,8 @@ impl Remote {
             true if self.health.lock().state != StoreState::NoBucket => return Ok(()),
             true => Ok(()),
             false => Err(Failure::NoBucket.because(format_args!(
-                "{} is missing: the object store is not mounted, or is not the one that has this cluster's records",
+                "the marker object {} is missing: the object store is not mounted, or is not the one that has this \
+                 cluster's records",
                 self.marker(image.store_id())
             ))),
         };

@@ -47,7 +47,7 @@ fn segment_of(catalog: &Catalog, offset: Offset) -> Result<Segment, TierError> {
 }
 
 fn lacks(offset: Offset) -> TierError {
-    TierError::local(format_args!("the manifest has no segment for offset {offset}"))
+    TierError::local(format_args!("the manifest (list of remote segments) has no segment for offset {offset}"))
 }
 
 impl Remote {
@@ -115,11 +115,14 @@ impl Remote {
                 Ok(index) => index.producers.clone(),
                 Err(error) if !error.is_lost() || !self.is_lost_for_good(place, &segment).await? => return Err(error),
                 Err(error) => {
-                    self.note_loss(format!("a replica skipped a lost index: {error}"));
+                    self.note_loss(format!(
+                        "a replica skipped a lost index in remote storage, and may not know every producer: {error}"
+                    ));
                     tracing::warn!(
                         target: "kafka.log.remote.RemoteLogManager",
-                        "A replica of {} restarts from remote storage, but an index there is lost. The replica may not \
-                         know every producer, so it may store a retried batch twice: {error}", self.prefix(place)
+                        "A replica of {} restarts from remote storage, but the segment index that stores the producer \
+                         state is lost there. The replica may not know every producer, so it may store a retried \
+                         batch twice: {error}", self.prefix(place)
                     );
                     if end < tier.end() {
                         offset = end + 1;
@@ -254,7 +257,10 @@ impl Remote {
     ) -> Result<Arc<CachedChunk>, TierError> {
         let (object, index) = (segment.id.object(Kind::Chunk(number)), self.index(place, segment).await?);
         let load = async {
-            let entry = *index.chunks.get(number as usize).ok_or(object.damaged("its index does not list it"))?;
+            let entry = *index
+                .chunks
+                .get(number as usize)
+                .ok_or(object.damaged("the segment's index does not list this object"))?;
             let _reader = self.readers.enter(|| self.live.settings().remote_log_reader_threads).await;
             let (bytes, files) = (self.get(place, object, entry.bytes.into()).await?, Arc::clone(&self.files));
             self.fetch_pace

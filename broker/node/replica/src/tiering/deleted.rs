@@ -61,9 +61,8 @@ async fn empty(duties: &Duties, topic_id: Uuid) -> Result<Option<bool>, StoreErr
     // Without an id and a manifest, the cluster may never have uploaded anything.
     let is_marked = image.store_id().is_some() || image.tiers.has_manifests();
     if is_marked && !remote.has_marker(image.store_id()).await? {
-        return Err(
-            Failure::NoBucket.because("the object store is not mounted, or is not the one that had these objects")
-        );
+        return Err(Failure::NoBucket
+            .because("the object store is not mounted, or is not the one that had the objects of the deleted topic"));
     }
     while !duties.image().is_removal_paused() {
         let is_ours = |name: &str, _| name.split_once('/').and_then(|(_, name)| Object::parse(name)).is_some();

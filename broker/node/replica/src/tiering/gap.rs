@@ -40,12 +40,14 @@ pub(super) fn judge(led: &Led, gap: &Range<Offset>, age: Duration) -> Verdict {
     );
     match verdict {
         Verdict::Skip => {}
-        Verdict::GiveWay => remote.warn(format_args!("{lacks}. A replica that has them will become the leader")),
+        Verdict::GiveWay => {
+            remote.warn(format_args!("{lacks}. A replica that has these offsets will become the leader"))
+        }
         Verdict::WaitFor(id) => {
             let message = format!(
-                "{lacks}. Broker {id} may have them, so uploads are paused until it is in sync. If that broker is \
-                 running but stays out of sync, see \"A segment that was removed by hand\" in docs/tiering.md. To \
-                 continue without these records, set {CONSENT}=true for the topic"
+                "{lacks}. Broker {id} may have them, so uploads to remote storage are paused until that broker is in \
+                 sync. If that broker is running but stays out of sync, see \"A segment that was removed by hand\" in \
+                 docs/tiering.md. To continue without these records, set {CONSENT}=true for the topic"
             );
             remote.warn(format_args!("{message}"));
             remote.note_loss(message);

@@ -141,7 +141,8 @@ impl<'a> Manifests<'a> {
                 self.commit(TierChange::Manifest, tier, id, catalog.next(id, tier.start, Some(added))).await?;
                 tracing::error!(
                     target: "kafka.log.remote.RemoteLogManager",
-                    "The offsets {} to {} of {} are lost: they were removed from the disk before their upload. Consumers skip them",
+                    "The offsets {} to {} of {} are lost: they were removed from the disk before their upload to \
+                     remote storage. Consumers skip them",
                     tier.end(), added.0.extent.end - 1, partition.topic_partition
                 );
                 Ok(true)
@@ -288,9 +289,9 @@ impl<'a> Manifests<'a> {
         };
         tracing::warn!(
             target: "kafka.log.remote.RemoteLogManager",
-            "Remote storage has a newer state of {} than the cluster metadata. The remote log continues with start \
-             offset {} and end offset {}. No objects are deleted while remote.log.orphan.removal.paused is set: see \
-             docs/tiering.md",
+            "Remote storage has a newer state of {} than the cluster metadata, for example after the metadata was \
+             restored from a backup. The remote log continues with start offset {} and end offset {}. No objects are \
+             deleted while remote.log.orphan.removal.paused is set: see docs/tiering.md",
             self.led.partition.topic_partition, next.catalog.start, next.catalog.end
         );
         self.commit(TierChange::Found, tier, id, next).await?;

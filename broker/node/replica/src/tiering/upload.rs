@@ -40,7 +40,12 @@ pub(super) async fn upload(
     if closed.has_gap() {
         Box::pin(led.duties.scrubber.fill_gaps(&led.partition, base..end)).await.map_err(TierError::Local)?;
         if led.read(move |reader| reader.closed_segment(base, end)).await?.is_none_or(|now| !now.is_same_as(&closed)) {
-            return Err(TierError::Local("a gap was filled during the upload".to_owned()).into());
+            return Err(TierError::Local(
+                "missing offsets of the segment were copied from another replica during the upload, so the upload is \
+                 outdated"
+                    .to_owned(),
+            )
+            .into());
         }
     }
     finish(led, id, writer.finish(aborted, producers.into()), written).await

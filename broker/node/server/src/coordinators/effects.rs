@@ -110,8 +110,8 @@ impl Effects {
                 {
                     tracing::warn!(
                         target: "kafka.coordinator.transaction",
-                        "The transaction of {transactional_id} cannot complete because its marker cannot be written to \
-                         {topic}-{index}; retrying: {error}"
+                        "The transaction of {transactional_id} cannot complete because its commit or abort marker \
+                         cannot be written to {topic}-{index}; retrying: {error}"
                     );
                 }
                 partitions.entry(topic).or_default().insert(index);

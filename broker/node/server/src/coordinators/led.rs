@@ -349,7 +349,9 @@ impl<S: Shard> Led<S> {
             (None, Some(parked), _) => {
                 Answer::Later(Box::pin(async move { parked.await.unwrap_or(Err(ResponseError::NotCoordinator)) }))
             }
-            (None, None, _) => unreachable!("a request without a reply is parked"),
+            (None, None, _) => {
+                unreachable!("a coordinator request that has no reply yet must be registered as waiting")
+            }
         }
     }
 
@@ -556,8 +558,8 @@ fn code_of(error: &AppendFailure) -> ResponseError {
         AppendFailure::Log(error) => {
             tracing::error!(
                 target: "kafka.coordinator",
-                "The log rejected a coordinator's records, so a request failed: {error}. If the records are too \
-                 large, raise max.message.bytes of the internal topic"
+                "An internal topic's log rejected a coordinator's records, so a request failed: {error}. If the \
+                 records are too large, raise max.message.bytes of the internal topic"
             );
             ResponseError::UnknownServerError
         }

@@ -311,7 +311,8 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
             Ok(memory) => Some(memory),
             Err(reason) => {
                 return Reply::Close(format!(
-                    "{} v{version} has so many small entries that decoding needs extra memory, and {reason}",
+                    "the request {} v{version} has so many small entries that decoding needs extra memory, and \
+                     {reason}",
                     api.name
                 ));
             }

@@ -319,8 +319,8 @@ async fn append_in_order(
 /// Names the mirror that makes a partition refuse producers.
 fn mirror_message(context: &Context<'_>, topic: &TopicImage, index: i32, code: i16) -> Option<String> {
     let rest = match ResponseError::try_from_code(code)? {
-        ResponseError::PolicyViolation => "It is read-only until the mirror is stopped.",
-        ResponseError::NotEnoughReplicas => "It accepts writes once the mirror has stopped.",
+        ResponseError::PolicyViolation => "The topic is read-only until the mirror is stopped.",
+        ResponseError::NotEnoughReplicas => "The topic accepts writes once the mirror has stopped.",
         _ => return None,
     };
     let image = context.node.image();

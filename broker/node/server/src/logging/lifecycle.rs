@@ -51,7 +51,7 @@ pub fn replaced(node_id: i32, broker_epoch: i64) {
         target: "kafka.server.BrokerLifecycleManager",
         "[BrokerLifecycleManager id={node_id}] The controller no longer has a registration for broker {node_id} with \
          epoch {broker_epoch}: another process has registered with this node.id, or the broker was unregistered. This \
-         broker serves nothing new until it is restarted"
+         broker cannot rejoin the cluster until it is restarted"
     );
 }
 
@@ -129,8 +129,8 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_s
 pub fn readvertised(listeners: &str) {
     info!(
         target: "kafka.server.DynamicBrokerConfig",
-        "The advertised listeners are now {listeners}. Testcontainers waits for the words \"Checking need to trigger \
-         auto leader balancing\"."
+        "The advertised listeners are now {listeners}. The following words are logged only because Testcontainers \
+         waits for them: \"Checking need to trigger auto leader balancing\"."
     );
 }
 

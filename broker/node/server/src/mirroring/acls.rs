@@ -47,8 +47,8 @@ pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Re
         }
     };
     if link.node.config.authorizer.is_none() {
-        let danger =
-            "the source has an authorizer and this cluster has none, so every client can read the mirrored topics";
+        let danger = "the source cluster has an authorizer and this cluster has none, so every client can read the \
+             mirrored topics";
         differs(found, format!("{danger}; {WITHOUT}"));
         return Ok(true);
     }
@@ -142,8 +142,9 @@ fn wanted(
     }
     for topic in &wanted.closed {
         if matches!(Standing::of(&image, &link.name, topic), Standing::Copy { state: MirrorState::Stopping, .. }) {
-            let message = "the source denied Write to User:* before mirroring began, and that ACL was copied; if it \
-                was added to block producers for the cutover, remove it from this cluster";
+            let message = "an ACL of the source denied Write to User:* before mirroring began, and that ACL was \
+                 copied, so it also blocks producers in this cluster; if it was added to block producers for the \
+                 cutover, remove it from this cluster";
             found.trouble(Some(topic.as_str()), message);
         }
     }

@@ -54,7 +54,8 @@ impl Status {
 impl Found {
     /// Whatever the round has not compared is not seen.
     pub(super) fn add_comparisons(&self, described: &mut api::Mirror) {
-        let reason = self.failure.as_deref().unwrap_or("the mirror has not compared them yet");
+        let reason =
+            self.failure.as_deref().unwrap_or("the mirror has not compared this cluster with the source cluster yet");
         let or_unseen = |it: Option<&Comparison>| it.cloned().or_else(|| Some(Comparison::NotSeen(reason.to_owned())));
         described.acls = or_unseen(self.acls.as_ref());
         described.diverged.clone_from(&self.diverged);

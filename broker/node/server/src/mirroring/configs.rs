@@ -61,7 +61,7 @@ pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut Found) 
     let answer = link.node.submit((1, request), CONTROLLER_TIMEOUT).await.map_err(no_controller)?;
     for row in answer.responses.iter().filter(|row| row.error_code != 0) {
         let reason = row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code));
-        let message = format!("the source's configs cannot be set in this cluster: {reason}");
+        let message = format!("the topic's configs from the source cannot be set in this cluster: {reason}");
         found.trouble(Some(row.resource_name.as_str()), message.as_str());
         found.configs.insert(row.resource_name.to_string(), Comparison::Different(message));
     }

@@ -230,8 +230,8 @@ fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
             Notice::FallsBehind => tracing::warn!(
                 target: LOGGER,
                 "Mirror {mirror} lags by more than half of delete.retention.ms in {which}. If the lag exceeds \
-                 delete.retention.ms, the next offset gap fails the mirrored topic, because tombstones may be lost. \
-                 Let the mirror catch up"
+                 delete.retention.ms, the source may remove tombstones before they are copied. The mirror then stops \
+                 copying the topic at the next gap in its offsets. Let the mirror catch up"
             ),
             Notice::LateRecords => tracing::warn!(
                 target: LOGGER,

@@ -59,7 +59,8 @@ impl Status {
 
     /// Adds what the last list of the source's groups has shown.
     pub(crate) fn add_list(&self, described: &mut api::Mirror) {
-        let unseen = || Comparison::NotSeen("the mirror has not listed them yet".to_owned());
+        let unseen =
+            || Comparison::NotSeen("the mirror has not listed the groups of the source cluster yet".to_owned());
         described.group_list = Some(self.list.lock().clone().unwrap_or_else(unseen));
         for topic in described.topics.iter_mut().filter(|topic| topic.has_schemas) {
             topic.source_registry.clone_from(&self.registry.lock());

@@ -98,7 +98,7 @@ pub(crate) async fn change(
     let (image, mirror) = newest(node, name).await?;
     let matched = selection::matching(patterns, &topics_of(&image, name)).map_err(Refusal::invalid)?;
     if !matched.iter().all(|topic| may_describe(topic.name)) {
-        let message = "the patterns match topics that you are not authorized to describe";
+        let message = "the topic patterns match topics that you are not authorized to describe";
         return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, message));
     }
     if change == Change::Recover {
@@ -118,7 +118,8 @@ pub(crate) async fn refresh(node: &Node, name: &str, may_see: impl Fn(&Trouble) 
         Ok(()) => Ok(()),
         Err(trouble) if may_see(&trouble) => Err(Refusal::unavailable(trouble.message)),
         Err(_) => Err(Refusal::unavailable(
-            "offsets are not copied for a group or topic that you are not authorized to describe",
+            "the mirror cannot copy the offsets of a group or topic. The details are hidden, because you are not \
+             authorized to describe that group or topic",
         )),
     }
 }
@@ -178,7 +179,8 @@ fn check_copied_again(mirror: &Mirror, topics: &[Mirrored<'_>]) -> Result<(), St
     let selection = Selection::new(&mirror.rules)?;
     match topics.iter().find(|topic| topic.state == MirrorState::Failed && !selection.includes(&settings, topic.name)) {
         Some(topic) => Err(format!(
-            "the topic {} is now excluded from the mirror; start mirroring it before you recover it",
+            "the topic {} is now excluded from the mirror, so it would not be copied again; start mirroring it before \
+             you recover it",
             topic.name
         )),
         None => Ok(()),

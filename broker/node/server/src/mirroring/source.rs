@@ -339,7 +339,10 @@ impl Open {
         let answer = self.connection.ask(&expected, IDENTITY_VERSION, self.silence).await;
         let answer = answer.map_err(|error| self.peer.failed(Step::Request, &error))?;
         if answer.error_code == ResponseError::RebootstrapRequired.code() {
-            return Err(self.peer.refused("has a different node id: check advertised.listeners of the source"));
+            return Err(self.peer.refused(
+                "has a different node id than the source's metadata lists for that address: check \
+                 advertised.listeners of the source",
+            ));
         }
         Ok(())
     }

@@ -25,14 +25,17 @@ pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, fo
     let (growing, own, stopped) = (of(&[Step::Grow]), of(&[Step::Join]), of(&[Step::Rejoin]));
 
     for (name, _) in of(&[Step::ReportLatePartitions]) {
-        found.trouble(Some(name), "the source added partitions after the cutover; their records are not copied");
+        found.trouble(
+            Some(name),
+            "the source added partitions after the cutover to this cluster; their records are not copied",
+        );
     }
     let has_topics = image.mirrors.topics_of(&link.name).next().is_some();
     if steps.is_empty() && !has_topics && !mirror.rules.is_empty() {
         found.trouble(
             None,
-            "no topic of the source matches the patterns; the source lists only the topics that the mirror's user is \
-             authorized to describe",
+            "no topic of the source matches the patterns of the mirror; the source lists only the topics that the \
+             mirror's user is authorized to describe",
         );
     }
 

@@ -39,7 +39,8 @@ pub(super) async fn offered(
         Err(error) => (
             Vec::new(),
             format!(
-                "a topic with this name exists in this cluster, and the source did not describe its mirrors: {error}"
+                "a topic with this name exists in this cluster. The mirror cannot check whether a failback into that \
+                 topic is possible, because the source did not describe its mirrors: {error}"
             ),
         ),
     };

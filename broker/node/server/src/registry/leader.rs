@@ -58,7 +58,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
     let leader_epoch = partition.check_leader(-1).map_err(|error| failed(node, &error))?;
     let place = (partition.topic_id, 0);
     if !Box::pin(node.successors.doubtful(|| BTreeSet::from([place]))).await.is_empty() {
-        return Err(failed(node, &"another broker may lead the partition now"));
+        return Err(failed(node, &"another broker may lead the partition of the schema topic now"));
     }
     if let Some(wait) = partition.until_visible() {
         let waited = timeout(VISIBLE_TIMEOUT, wait.done()).await;
@@ -93,7 +93,9 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
             (bytes, end.ok_or_else(|| failed(node, &format!("the batch at offset {start} is corrupt")))?)
         }
         Found::Diverging(_) => return Ok((Answer::Diverged, Bytes::new())),
-        Found::Downloading | Found::OtherReplica(_) => return Err(failed(node, &"the records are in remote storage")),
+        Found::Downloading | Found::OtherReplica(_) => {
+            return Err(failed(node, &"the records of the schema topic are in remote storage"));
+        }
     };
     let end = Position { topic_id, offset, record_epoch: partition.epoch_at(offset - 1), leader_epoch };
 
@@ -120,7 +122,7 @@ async fn append(node: &Node, at: Position, broker: i32, patience: Duration, batc
         Ok(appended) => appended,
         Err(AppendFailure::Partition(error)) => return Err(failed(node, &error)),
         Err(AppendFailure::Log(AppendError::Validation(error))) => {
-            return Err(Failure::lasting(format!("the topic rejected the records: {error}")));
+            return Err(Failure::lasting(format!("the schema topic rejected the records: {error}")));
         }
         Err(AppendFailure::Log(error)) => return Ok(Answer::Unknown(failed(node, &error).message)),
     };
@@ -148,7 +150,9 @@ fn hosted(node: &Node, topic_id: u128) -> Result<Arc<Partition>, Failure> {
     let partition = node.replicas.get(Uuid::from_u128(topic_id), 0).map_err(|error| failed(node, &error))?;
     let (id, topic) = (node.id, &*partition.topic_partition.topic);
     if topic != node.config.schema_topic() {
-        return Err(Failure::lasting(format!("broker {id} leads the topic, and needs schema.registry.topic={topic}")));
+        return Err(Failure::lasting(format!(
+            "broker {id} leads the schema topic, and needs schema.registry.topic={topic} in its configuration"
+        )));
     }
     Ok(partition)
 }

@@ -14,9 +14,9 @@ pub(super) fn warning(authorizer: Option<&Authorizer>, claim: Option<&str>) -> O
     let reachable: Vec<String> = users.filter(|it| it.contains('@') || !ADDRESSES.contains(&claim)).collect();
     (!reachable.is_empty()).then(|| {
         format!(
-            "reads the user name from the claim {claim}, and super.users contains {}. Anybody who can choose such a \
-             name at the identity provider becomes a super user. Reserve these names there, or change \
-             sasl.oauthbearer.sub.claim.name",
+            "reads the user name from the claim {claim} of an OAuth token, and super.users contains {}. Anybody who \
+             can choose such a name at the identity provider becomes a super user. Reserve these names there, or \
+             change sasl.oauthbearer.sub.claim.name",
             reachable.join(", ")
         )
     })

@@ -111,7 +111,7 @@ impl Answers {
                 ready
             }
             (_, Some((request, reply))) => Ready::new(&self.seat, request, reply),
-            _ => unreachable!("it was the front just now"),
+            _ => unreachable!("the response queue is not empty"),
         }
     }
 
@@ -155,7 +155,7 @@ impl Answers {
                     outcome
                 }
                 Reply::Nothing => Outcome::default(),
-                Reply::Later(_) => unreachable!("a later answer is settled before it is ready"),
+                Reply::Later(_) => unreachable!("a deferred response is resolved before it counts as ready"),
                 Reply::Close(reason) => {
                     end = Err(End::Said(reason));
                     break;

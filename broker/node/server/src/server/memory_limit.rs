@@ -23,8 +23,8 @@ pub(super) fn room(config: &ServerConfig) -> Room {
     let queued_max = usize::try_from(memory / PART).unwrap_or(usize::MAX).max(request_max);
     tracing::info!(
         target: "kafka.network.SocketServer",
-        "In-flight requests may use {queued_max} bytes of memory: {QUEUED_MAX} is not set, and this process may use \
-         {memory} bytes"
+        "In-flight requests may use {queued_max} bytes of memory: {QUEUED_MAX} is not set, so the limit is derived \
+         from the {memory} bytes that this process may use"
     );
     Room::of(queued_max, request_max)
 }

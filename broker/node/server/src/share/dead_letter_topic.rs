@@ -96,7 +96,8 @@ impl DeadLetterTopics {
 
         let index = key.partition % topic.partition_count().max(1);
         let leader = topic.partitions.get(&index).filter(|it| it.has_leader()).map(|it| it.leader);
-        let leader = leader.ok_or_else(|| failed(format!("its partition {index} has no leader")))?;
+        let leader =
+            leader.ok_or_else(|| failed(format!("partition {index} of the dead letter topic has no leader")))?;
         let log = milena_config::log_config(image.configs.topic(&topic.name), &self.node.settings().log);
         let bytes_max = log.max_message_bytes.min(log.segment_bytes).max(0) as usize;
 
@@ -220,11 +221,16 @@ impl DeadLetterTopics {
             Some(_) => Obstacle::Missing,
         };
         let message = row.error_message.as_deref().unwrap_or_default();
-        Err((obstacle, format!("the broker cannot create it: {} {message}", errors::name(row.error_code))))
+        Err((
+            obstacle,
+            format!("the broker cannot create the dead letter topic: {} {message}", errors::name(row.error_code)),
+        ))
     }
 
     async fn produce(&self, leader: i32, (topic_id, index): (Uuid, i32), records: BytesMut) -> Result<(), Failure> {
-        let refused = |reason: String| failed(format!("its partition {index} rejected the dead letters: {reason}"));
+        let refused = |reason: String| {
+            failed(format!("partition {index} of the dead letter topic rejected the records: {reason}"))
+        };
         if leader == self.node.id && !self.has_authorizer {
             return self.append(topic_id, index, records).await.map_err(|error| refused(error.to_string()));
         }
@@ -236,9 +242,10 @@ impl DeadLetterTopics {
         let row = response.responses.first().and_then(|topic| topic.partition_responses.first());
         match row.map_or(Some(ResponseError::UnknownServerError), |row| ResponseError::try_from_code(row.error_code)) {
             None => Ok(()),
-            Some(ResponseError::TopicAuthorizationFailed) => {
-                Err((Obstacle::Denied, "the brokers' principal needs the Write permission on it".to_owned()))
-            }
+            Some(ResponseError::TopicAuthorizationFailed) => Err((
+                Obstacle::Denied,
+                "the brokers' principal needs the Write permission on the dead letter topic".to_owned(),
+            )),
             Some(error) => Err(refused(errors::name(error.code()).to_owned())),
         }
     }
@@ -270,14 +277,19 @@ fn failed(reason: impl Into<String>) -> Failure {
 fn check_topic(config: &DeadLetterConfig, exists: bool, settings: &ShareSettings) -> Result<(), Failure> {
     let (name, prefix) = (&*config.topic_name, settings.deadletterqueue_topic_name_prefix.as_str());
     if name.starts_with("__") || validate_topic_name(name).is_err() {
-        Err((Obstacle::WrongName, "its name is invalid or internal".to_owned()))
+        Err((Obstacle::WrongName, "the dead letter topic's name is invalid or internal".to_owned()))
     } else if !name.starts_with(prefix) {
         Err((
             Obstacle::WrongName,
-            format!("its name does not begin with errors.deadletterqueue.topic.name.prefix={prefix}"),
+            format!(
+                "the dead letter topic's name does not begin with errors.deadletterqueue.topic.name.prefix={prefix}"
+            ),
         ))
     } else if exists && !config.group_enable {
-        Err((Obstacle::NotEnabled, "it does not have errors.deadletterqueue.group.enable=true".to_owned()))
+        Err((
+            Obstacle::NotEnabled,
+            "the dead letter topic does not have errors.deadletterqueue.group.enable=true".to_owned(),
+        ))
     } else if !exists && !settings.deadletterqueue_auto_create_topics_enable {
         Err((Obstacle::Missing, "it does not exist".to_owned()))
     } else {

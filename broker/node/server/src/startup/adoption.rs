@@ -87,7 +87,10 @@ pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), 
     if has(RELEASING)?
         || (has(crate::kafka_guard::RELEASED)? && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded))
     {
-        let reason = format!("The release of {} to Apache Kafka has begun but is not finished", home.display());
+        let reason = format!(
+            "The release of {} to Apache Kafka (a rollback from Milena) has begun but is not finished",
+            home.display()
+        );
         let remedy =
             "Run \"milena storage release\" on all nodes until it completes. Then you can start Kafka or Milena";
         return Err(Refusal::new(reason, remedy).into());

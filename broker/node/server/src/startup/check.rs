@@ -24,8 +24,8 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
     if adoption::source_at_start(&config, &*disk)?.is_some() {
         tracing::warn!(
-            "At startup, Milena will adopt the directories of Apache Kafka. Check them with \"milena storage adopt \
-             --dry-run\""
+            "At startup, Milena will adopt the directories of Apache Kafka, which migrates their data to Milena. \
+             Check them with \"milena storage adopt --dry-run\""
         );
         return Ok(());
     }

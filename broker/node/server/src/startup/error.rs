@@ -61,8 +61,9 @@ pub enum StartError {
     },
     /// The metadata of an Apache Kafka lies where it cannot be adopted.
     #[error(
-        "{0} contains an Apache Kafka metadata log (__cluster_metadata-0); nothing was changed. To adopt it, set \
-         metadata.log.dir and the order of log.dirs as they were for Kafka. Otherwise set log.dirs to other directories"
+        "{0} contains an Apache Kafka metadata log (__cluster_metadata-0); nothing was changed. To adopt it (migrate \
+         from Kafka), set metadata.log.dir and the order of log.dirs as they were for Kafka. Otherwise set log.dirs \
+         to other directories"
     )]
     KafkaMetadata(String),
     /// The directories of an Apache Kafka cannot be adopted.
@@ -105,9 +106,9 @@ pub enum StartError {
     /// Partitions of a cluster that kept its metadata in ZooKeeper.
     #[error(
         "{0} contains partitions of a ZooKeeper-based Kafka cluster (version=0 in meta.properties); nothing was \
-         changed. To adopt them, keep zookeeper.connect in the configuration file, set adoption.from.zookeeper=true on \
-         every broker, and stop all Kafka brokers. There is no rollback to ZooKeeper: \"milena storage release\" \
-         supports only Kafka 4.3 with KRaft"
+         changed. To adopt them (migrate from Kafka), keep zookeeper.connect in the configuration file, set \
+         adoption.from.zookeeper=true on every broker, and stop all Kafka brokers. There is no rollback to ZooKeeper: \
+         \"milena storage release\" supports only Kafka 4.3 with KRaft"
     )]
     OfZooKeeper(String),
     /// Two log dirs are copies of each other.

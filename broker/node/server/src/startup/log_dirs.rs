@@ -121,7 +121,7 @@ pub(super) async fn open(
     for damage in found.iter().filter_map(|found| found.dir.as_ref()).flat_map(|(dir, _)| dir.damaged_checkpoints()) {
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "{damage}; its contents are rebuilt from the logs. Check the disk"
+            "{damage}; the file's contents are rebuilt from the logs. Check the disk"
         );
     }
     for (path, error) in &unusable {

@@ -59,9 +59,9 @@ pub(super) async fn give_up_metadata(controller: &Controller, disk: &dyn Disk, d
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
         "This broker's metadata, up to offset {}, conflicts with the metadata of the active controller, which was \
-         probably restored from a backup. The broker switches to the controller's metadata, and keeps its old metadata \
-         in {}. Without \"milena storage recover\", a restored controller reuses producer ids and leader epochs. See \
-         docs/recovery.md",
+         probably restored from a backup. The broker switches to the controller's metadata, and keeps its old \
+         metadata in {}. If \"milena storage recover\" was not run after the restore, the restored controller reuses \
+         producer ids and leader epochs. See docs/recovery.md",
         image.offset,
         place.display()
     );
@@ -157,7 +157,7 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
         StartError::Registration(node.controller.failure().map_or_else(|| what.to_owned(), |it| it.to_string()))
     };
     if !reports::told_at_start(node).await {
-        return Err(failed("the controller did not accept this broker's report about its logs"));
+        return Err(failed("the controller did not accept this broker's report about the state of its partition logs"));
     }
 
     let deadline = Instant::now() + node.quorum.registration_timeout;

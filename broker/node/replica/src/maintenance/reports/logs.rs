@@ -79,8 +79,8 @@ fn warn_of_missing_log_dir(node: &ReplicaNode) {
         target: "state.change.logger",
         "{count} partition(s) without a leader, such as {example}, were stored in a log dir that this broker cannot \
          find. That disk may have the last copies of their records. Stop the broker, mount the disk, and start the \
-         broker again. If the disk is permanently lost, start all other replicas, and then accept the loss of its \
-         records with kafka-leader-election.sh --election-type unclean"
+         broker again. If the disk is permanently lost, start all other replicas, and then accept the loss of the \
+         disk's records with kafka-leader-election.sh --election-type unclean"
     );
 }
 

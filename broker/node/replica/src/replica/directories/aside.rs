@@ -49,8 +49,8 @@ impl Directories {
         if let Some(Err(error)) = own_from.and_then(note) {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "Cannot record where the mirrored records of {partition} end, so an export of its quarantined log will \
-                 include all records: {error}"
+                "Cannot record the offset where the mirrored records of {partition} end. An export of its quarantined \
+                 log will therefore include the mirrored records as well as those produced to this cluster: {error}"
             );
         }
     }
@@ -107,14 +107,14 @@ impl Directories {
             if is_alarm {
                 tracing::error!(
                     target: "kafka.log.LogManager",
-                    "The old log of {partition} may have the last copy of some records, so it is quarantined as {path} \
-                     after the reassignment: {reason}"
+                    "The old log of {partition} may have the last copy of some records, so it is quarantined as \
+                     {path} instead of being deleted after the reassignment: {reason}"
                 );
             } else {
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "The old log of {partition} could not be verified after the reassignment, so it is quarantined as \
-                     {path}: {reason}"
+                    "The old log of {partition} could not be verified against the new replicas after the \
+                     reassignment, so it is quarantined as {path} instead of being deleted: {reason}"
                 );
             }
         }

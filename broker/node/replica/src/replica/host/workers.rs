@@ -58,7 +58,10 @@ impl Workers {
         if !has_one_thread()
             && let Err(error) = std::thread::Builder::new().name("rouser".to_owned()).spawn(run)
         {
-            tracing::warn!("Cannot start a watchdog thread, so an unresponsive disk may block this broker: {error}");
+            tracing::warn!(
+                "Cannot start a watchdog thread to detect blocked disk operations, so an unresponsive disk may block \
+                 this broker: {error}"
+            );
         }
         owner
     }

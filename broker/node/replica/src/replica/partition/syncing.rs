@@ -135,8 +135,9 @@ impl Partition {
         self.directory().note_aside();
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "The leader of {} does not have the offsets {} to {}, which may have been acknowledged. These records are \
-             quarantined in {}: run \"milena storage aside\" to list them",
+            "The leader of {} does not have the offsets {} to {}, which may have been acknowledged to producers. This \
+             follower has removed them from its log. These records are quarantined in {}: run \"milena storage \
+             aside\" to list them",
             self.topic_partition, offsets.start, offsets.end - 1, self.directory().path.display()
         );
     }

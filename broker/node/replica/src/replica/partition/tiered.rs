@@ -247,7 +247,8 @@ impl Partition {
     ) -> Result<(), StorageError> {
         tracing::info!(
             target: "kafka.log.remote.RemoteLogManager",
-            "The local log of {} restarts at offset {offset}: the earlier records are in remote storage",
+            "The local log of {} restarts at offset {offset} as an empty log: the earlier records are in remote \
+             storage",
             self.topic_partition
         );
         let from = offset.min(log.log_start_offset());

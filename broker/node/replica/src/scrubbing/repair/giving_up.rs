@@ -30,7 +30,8 @@ impl Scrubber {
         let (facts, ()) = self.decide(target, |situation| situation.may_give_up()).await?;
         if !self.node.image().features.records_integrity() {
             return Err(Failure::cheap(
-                "other replicas would not keep their copies of the lost records: raise milena.version to 7 first",
+                "records cannot be declared lost at this milena.version, since other replicas would not keep their \
+                 copies of the lost records: raise milena.version to 7 first",
             ));
         }
 
@@ -147,7 +148,7 @@ impl Scrubber {
             self.host().change_findings(target.place, |it| it.integrity.given_up = cover(&it.integrity.given_up, lost));
             self.store_integrity().await
         };
-        if is_recorded { Ok(()) } else { Err(Failure::cheap("the loss cannot be recorded")) }
+        if is_recorded { Ok(()) } else { Err(Failure::cheap("the lost offsets cannot be recorded")) }
     }
 
     fn log_loss(target: &Target, lost: &[Range<Offset>], reason: &str) {

@@ -62,7 +62,7 @@ impl Scrubber {
         broker: i32,
         ranges: Vec<Range<Offset>>,
     ) -> Result<Vec<String>, Failure> {
-        let reason = format!("the operator chose broker {broker} with --prefer");
+        let reason = format!("the operator chose broker {broker} with --prefer as the correct replica");
         let preferred = self.status_of(&Party::Replica(broker), target.place).await.map_err(Failure::cheap)?;
         if !target.reader.is_compacted() && !preferred.is_compacted {
             return self.mend_each(target, ranges.into_iter().rev().map(Aim::Replace), &reason, &[broker]).await;
@@ -109,7 +109,9 @@ impl Scrubber {
         // Recovery blames a hole on the segment after it.
         let found = self.check_segments(&target.reader, suspect - 1, suspect).await.map_err(Failure::costly)?;
         let Some(Damage { base_offset, reason }) = found.into_iter().find(|it| it.base_offset < recovery_point) else {
-            return Err(Failure::costly("no corruption that another replica could repair was found in its segments"));
+            return Err(Failure::costly(
+                "a check of its segments found no corruption that another replica could repair",
+            ));
         };
         let repair = self.mend(target, Aim::Refused(base_offset, recovery_point), reason, sources).await?;
         self.reopen(target);
@@ -205,7 +207,7 @@ impl Scrubber {
         let (dir, directories) = (partition.with_log(|log| log.dir()).await, self.node.replicas.directories());
         if crate::env::blocking(|| directories.names_in(partition.log_dir(), &dir)).is_empty() {
             return Err(Failure::cheap(
-                "its directory is missing; restart the broker to replicate the partition again",
+                "the partition's directory is missing; restart the broker to replicate the partition again",
             ));
         }
         Ok(())

@@ -53,7 +53,7 @@ impl Scrubber {
             self.host().integrity.of(target.place, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
 
         tracing::info!(target: TARGET, "Rebuilding {} from the log of broker {source}, because {reason}", target.name);
-        let note = format!("it was replaced by a copy of the log of broker {source}, because {reason}");
+        let note = format!("this log was replaced by a copy of the log of broker {source}, because {reason}");
         let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
         let sentence = format!(
             "Broker {} has rebuilt {} from the log of broker {source}. Its old log is quarantined as {}.",
@@ -89,9 +89,9 @@ impl Scrubber {
 
         let replaced =
             partition.replace_log(copy, (leader_epoch, high_watermark), note, || replicas.write_bounds(partition));
-        let old = replaced
-            .await
-            .map_err(|error| Failure::costly(format!("the copy cannot replace the local log: {error}")))?;
+        let old = replaced.await.map_err(|error| {
+            Failure::costly(format!("the log copied from the other broker cannot replace the local log: {error}"))
+        })?;
         // After a crash, the old high watermark could cover records that are not committed.
         crate::env::blocking(|| replicas.directories().write_checkpoints(partition.log_dir(), &replicas.all()));
         Ok(old)

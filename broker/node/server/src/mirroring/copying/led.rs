@@ -149,7 +149,10 @@ impl Taking {
     pub(super) async fn compare(self, link: Arc<Link>, ask: Ask, answer: Answer) {
         let (answer, last_batch) = match self.0.partition.last_batch().await {
             Ok(last_batch) => (answer, last_batch),
-            Err(error) => (Answer::Broken(format!("this broker cannot read its last batch: {error}")), None),
+            Err(error) => (
+                Answer::Broken(format!("this broker cannot read its last batch of the mirrored partition: {error}")),
+                None,
+            ),
         };
         self.0.decide(&ask, answer, last_batch.as_deref(), now(&link.node));
     }

@@ -43,7 +43,7 @@ pub(super) async fn find(
         let (Some(topic), Some(mirrored)) = (image.topics.by_id(id), image.mirrors.topic(id)) else { continue };
         let (partition, high_watermark) = (image.mirrors.partition(id, index), high_watermarks.get(&(id, index)));
         if high_watermark.is_none() && partition.stop_offset.is_none() && mirrored.state != MirrorState::Failed {
-            troubles.of_topic(&topic.name, "a partition has no responding leader in this cluster");
+            troubles.of_topic(&topic.name, "a partition of this topic has no responding leader in this cluster");
         }
         ends.insert((id, index), End::new(mirrored, partition, source_ids.get(&id).copied(), high_watermark.copied()));
     }

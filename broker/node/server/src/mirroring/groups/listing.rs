@@ -21,7 +21,7 @@ pub(super) const BROKERS_AT_ONCE: usize = 16;
 /// Maximum memory for the names of one round, and for its offsets.
 pub(super) const BYTES_MAX: usize = 256 << 20;
 pub(super) const TOO_MANY: &str =
-    "the source has too many groups or offsets. Exclude some groups with mirror.groups.exclude";
+    "the source has too many groups or offsets to mirror. Exclude some groups with mirror.groups.exclude";
 /// The last version of FindCoordinator that names one group.
 const SINGLE_KEY: i16 = 3;
 
@@ -71,9 +71,10 @@ async fn list_into(
     *link.groups.registry.lock() = has_registry.then(|| link.node.config.schema_group().to_owned());
 
     match Coordinators::of(&before) {
-        Coordinators::Lacking(index) => {
-            Err(format!("{OFFSETS_TOPIC}-{index} has no leader at the source, so its groups are not listed"))
-        }
+        Coordinators::Lacking(index) => Err(format!(
+            "{OFFSETS_TOPIC}-{index} has no leader at the source, so the groups stored in that partition are not \
+                 listed"
+        )),
         Coordinators::Hidden => {
             let listed: BTreeSet<&str> = listed.iter().map(|group| &*group.name).collect();
             for name in known.iter().filter(|name| !listed.contains(&***name)) {

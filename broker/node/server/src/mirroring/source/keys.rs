@@ -152,7 +152,7 @@ impl Grants for Keys {
         if !self.verifies_hosts_publicly() {
             return Err(
                 "use the node's credentials, which requires security.protocol=SASL_SSL, no truststore, and an \
-                 ssl.endpoint.identification.algorithm that is not empty"
+                 ssl.endpoint.identification.algorithm that is not empty in the mirror's configuration"
                     .to_owned(),
             );
         }

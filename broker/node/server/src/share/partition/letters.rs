@@ -43,8 +43,8 @@ impl SharePartition {
                 let (count, name) = (dead.len(), self.name(shares));
                 tracing::warn!(
                     target: LOGGER,
-                    "The share group {group:?} archives {count} records of {name} without writing dead letters: its \
-                     errors.deadletterqueue.topic.name is no longer set"
+                    "The share group {group:?} archives {count} records of {name} without writing dead letters: the \
+                     group's errors.deadletterqueue.topic.name is no longer set"
                 );
                 self.archive(shares, &dead);
                 failures = 0;
@@ -90,8 +90,8 @@ impl SharePartition {
             let (group, name) = (&self.key.group, self.name(shares));
             tracing::warn!(
                 target: LOGGER,
-                "The share group {group:?} discards {count} pending dead letters of {name}: its offsets were reset or \
-                 deleted"
+                "The share group {group:?} discards {count} pending dead letters of {name}: the group's offsets were \
+                 reset or deleted"
             );
         }
     }
@@ -116,7 +116,8 @@ impl SharePartition {
             let (group, name) = (&self.key.group, self.name(shares));
             tracing::info!(
                 target: LOGGER,
-                "The dead letters of the share group {group:?} for {name} are no longer blocked"
+                "The dead letters of the share group {group:?} for {name} are no longer blocked from being written to \
+                 the dead letter topic"
             );
         }
     }

@@ -139,7 +139,11 @@ impl Adoption {
         let is_awaited = |id: &i32| self.own.as_ref().is_some_and(|(copy, _)| copy.brokers.contains(id));
         let mut in_sync = zookeeper::in_sync_brokers(&cluster).into_iter();
         if let Some(id) = in_sync.find(|id| !(is_awaited(id) || facts.contains_key(id) || self.gone.contains(id))) {
-            return Err(format!("broker {id} joined an ISR while this node was waiting. Restart this node").into());
+            return Err(format!(
+                "broker {id} joined an ISR while this node was waiting for the other nodes to begin the migration, so \
+                 this node's list of brokers is outdated. Restart this node"
+            )
+            .into());
         }
         survey::image_of(&cluster, facts)
     }

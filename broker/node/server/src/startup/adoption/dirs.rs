@@ -34,8 +34,8 @@ pub fn owner_below_root(config: &ServerConfig) -> Option<u32> {
 pub(super) fn warning_of_root(config: &ServerConfig) -> Option<String> {
     let owner = owner_below_root(config)?;
     Some(format!(
-        "The directories belong to user {owner}. If Milena runs as root, you must run \"chown -R {owner}\" on them \
-         before a rollback to Kafka"
+        "The directories belong to user {owner}. If Milena runs as root, its new files belong to root, so you must \
+         run \"chown -R {owner}\" on them before a rollback to Kafka"
     ))
 }
 

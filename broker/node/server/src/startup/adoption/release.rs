@@ -67,7 +67,8 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
     }
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         abandon_adoption(&mut dirs)?;
-        say("Released. This node never finished an adoption, so Apache Kafka will use its own metadata.");
+        say("Released. This node never finished an adoption (the migration to Milena), so Apache Kafka will use its \
+             own metadata from before the migration.");
         return milena_replica::env::blocking(|| mover.tell(&env));
     }
 
@@ -92,8 +93,11 @@ pub fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
-        let report =
-            vec!["Kafka's own metadata: this node was already released, or never finished an adoption".to_owned()];
+        let report = vec![
+            "Kafka's own metadata will be used: this node was already released to Kafka, or never finished the \
+                 migration to Milena"
+                .to_owned(),
+        ];
         return Ok(Rehearsal { report, findings: Findings::default() });
     }
     let (copy, image) = read(&dirs.controller(&config)?, &disk, env)?;
@@ -177,7 +181,8 @@ fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Find
     }
     if replaced_metadata::protects_records(&*dirs.disk, &config.metadata_log_dir) {
         findings.refusals.push(Refusal::new(
-            "This node's metadata was replaced, and its retention settings may remove records that you need",
+            "This node's metadata was replaced by a recovery or a restore, and the retention settings in the new \
+             metadata may remove records that you need",
             "Start Milena, and follow its warnings about paused retention",
         ));
     }
@@ -244,7 +249,7 @@ impl Party for Release {
     fn report_wait(&self, nodes: &str) {
         (self.say)(&format!(
             "Waiting for {nodes}. Stop Milena and run this command on every node, or list the nodes that no longer \
-             exist with --gone. If the other nodes are already released, start Kafka on them."
+             exist with --gone. If the other nodes are already released to Kafka, start Kafka on them."
         ));
     }
 }

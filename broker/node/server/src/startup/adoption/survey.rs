@@ -131,7 +131,8 @@ pub(in crate::startup) async fn await_adoption_by_others(config: &ServerConfig, 
     {
         tracing::info!(
             target: LOG,
-            "This node has no Apache Kafka data. Waiting for a node that has such data to begin the adoption"
+            "This node has no Apache Kafka data. Waiting for a node that has such data to begin the migration from \
+             Kafka"
         );
         sleep(EXPIRY_DELAY).await;
     }
@@ -177,7 +178,8 @@ pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Resu
     let mut warnings = Vec::from_iter(warning_of_root(&config));
     let (image, nodes): (_, BTreeSet<i32>) = if source == Source::Kraft {
         let (copy, image) = kraft(&config, &dirs)?.map_err(|reason| {
-            let remedy = "The node can migrate only if a majority of the voters has an intact copy";
+            let remedy =
+                "The node can migrate only if a majority of the voters has an intact copy of Kafka's metadata log";
             Refusal::new(format!("This node's copy of Kafka's metadata log cannot be used: {reason}"), remedy)
         })?;
         (image, copy.voters.keys().map(|voter| voter.id).chain(copy.brokers).collect())
@@ -194,8 +196,8 @@ pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Resu
 
     if source != Source::Kraft || LEVELS_OF_KAFKA_4_0.contains(&image.features.metadata_version()) {
         warnings.push(
-            "Milena writes __consumer_offsets as Kafka 4.1 does. Lag monitors that read this topic, such as older releases of Burrow \
-             and kminion, then report no lag. Upgrade them, or use Milena's metrics"
+            "Milena writes __consumer_offsets as Kafka 4.1 does. Lag monitors that cannot read this format, such as \
+             older releases of Burrow and kminion, then report no lag. Upgrade them, or use Milena's metrics"
                 .to_owned(),
         );
     }
