@@ -16,7 +16,7 @@ fn a_directory_is_formatted_before_the_keystore_exists() {
 
     nodes.launch(1);
     assert_eq!(nodes.until_ended(1), Some(1));
-    assert!(nodes.log(1).contains("it has no certificate"));
+    assert!(nodes.log(1).contains("the listener has no certificate"));
 }
 
 /// kafka-python's fixture waits for this line.

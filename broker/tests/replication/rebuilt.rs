@@ -252,7 +252,7 @@ fn a_corrupt_log_does_not_move_to_another_log_dir() {
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
     let answer: AlterReplicaLogDirsResponse = cluster.ask(1, ApiKey::AlterReplicaLogDirs, 2, &request).unwrap();
     assert_eq!(answer.results[0].partitions[0].error_code, 0);
-    cluster.until_printed(1, "start the move again after its repair");
+    cluster.until_printed(1, "start the move between log dirs again after the log is repaired");
 
     cluster.start(2);
     cluster.until_printed(1, "has rebuilt t-0 from the log of broker 2");

@@ -461,7 +461,7 @@ fn a_missing_directory_takes_no_log_dir_offline() {
     let cluster = Cluster::start().with_records(&[1, 2]);
     fs::remove_dir_all(cluster.log_of(2, 0)).unwrap();
     let (code, said) = cluster.verify("");
-    assert!(code == 1 && said.contains("its directory is missing"), "{said}");
+    assert!(code == 1 && said.contains("the partition's directory is missing"), "{said}");
     assert_eq!(cluster.produce("fourth"), 3);
     cluster.until_in_sync(&[1, 2]);
 }

@@ -71,7 +71,7 @@ async fn an_old_node_does_not_start_beside_a_cluster_that_was_formed_without_it(
     config.cluster_id = Some(cluster_id);
     let refused = try_to_start_on(&nodes.disks[0], 1, config).await.map(drop).expect_err("there is another cluster");
     assert!(
-        refused.to_string().contains("start it first, and then start the other nodes with new log dirs"),
+        refused.to_string().contains("start this node first, and then start the other nodes with new log dirs"),
         "{refused}"
     );
 }

@@ -66,7 +66,10 @@ async fn a_release_without_the_level_of_the_cluster_is_refused_with_the_reason()
 
         assert!(greet(nodes.voters[0].port, 4, Some(7)).is_ok(), "a later release");
         let refusal = greet(nodes.voters[0].port, 4, None).err();
-        assert_eq!(refusal.is_some_and(|reason| reason.contains("supports 0 to 0. Upgrade")), feature_level == 1);
+        assert_eq!(
+            refusal.is_some_and(|reason| reason.contains("supports only the levels 0 to 0. Upgrade")),
+            feature_level == 1
+        );
     }
 }
 
@@ -74,8 +77,20 @@ async fn a_release_without_the_level_of_the_cluster_is_refused_with_the_reason()
 async fn release_0_6_0_is_refused_at_the_levels_of_kafka_4_4() {
     for (metadata_version, share_version, expected) in [
         (30, 1, None),
-        (31, 1, Some("the cluster has metadata.version 31, and node 4 supports 7 to 30. Upgrade that node")),
-        (30, 2, Some("the cluster has share.version 2, and node 4 supports 0 to 1. Upgrade that node")),
+        (
+            31,
+            1,
+            Some(
+                "the cluster uses the feature metadata.version at level 31, but node 4 supports only the levels 7 to 30. Upgrade that node",
+            ),
+        ),
+        (
+            30,
+            2,
+            Some(
+                "the cluster uses the feature share.version at level 2, but node 4 supports only the levels 0 to 1. Upgrade that node",
+            ),
+        ),
     ] {
         let nodes = Nodes::new(1);
         let mut config = nodes.config(1);

@@ -73,9 +73,9 @@ fn keys_in_another_spelling_are_read_and_their_lines_named() {
     let config = understood(
         COMPLETE.replace("node.id", "export node.id").replace("log.dirs", "Log.Dirs") + "NUM.PARTITIONS=3\n",
         &[
-            "line 1 of FILE is treated as node.id: `export` is shell syntax; write node.id=",
-            "line 6 of FILE is treated as log.dirs: Kafka has no key Log.Dirs; write log.dirs=",
-            "line 7 of FILE is treated as num.partitions: Kafka has no key NUM.PARTITIONS; write num.partitions=",
+            "line 1 of FILE is treated as node.id: `export` is shell syntax; write node.id= at the start of the line",
+            "line 6 of FILE is treated as log.dirs: Kafka has no key Log.Dirs; write log.dirs= at the start of the line",
+            "line 7 of FILE is treated as num.partitions: Kafka has no key NUM.PARTITIONS; write num.partitions= at the start of the line",
         ],
     );
     assert_eq!((config.node_id, &*config.static_config["num.partitions"]), (7, "3"));
@@ -93,7 +93,7 @@ fn a_file_that_is_no_brokers_starts_none() {
         (
             "bootstrap.servers=a:1\ngroup.id=b\n",
             "FILE contains no broker configuration (line 1 sets bootstrap.servers): specify the broker's \
-             server.properties",
+             server.properties file instead",
         ),
         (
             "# variables\nKAFKA_NODE_ID=1\n",
@@ -176,13 +176,13 @@ fn a_misspelt_key_names_the_nearest_one() {
         format!("{COMPLETE}num.partition=3\nmy.own.key=1"),
         &[
             "num.partition in line 7 of FILE is ignored, since Kafka has no such key; did you mean num.partitions?",
-            "ignored, since Kafka has no such broker configuration: my.own.key",
+            "these keys are ignored, since Kafka has no such broker configuration: my.own.key",
         ],
     );
     assert_eq!(
         with_file("broker.id=1\nlistener=PLAINTEXT://127.0.0.1:9092\n", "").unwrap_err(),
         "Kafka has no key listener in line 2 of FILE, and without listeners this broker would listen on all \
-         interfaces; write listeners="
+         interfaces; write listeners= instead"
     );
 }
 

@@ -235,7 +235,7 @@ fn refuses_listeners_as_kafka_does() {
 #[test]
 fn a_listener_with_tls_needs_a_certificate() {
     let text = format!("{COMPLETE}listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT");
-    assert!(with_file(text, "").unwrap_err().contains("it has no certificate"));
+    assert!(with_file(text, "").unwrap_err().contains("the listener has no certificate"));
 }
 
 #[test]
@@ -580,8 +580,8 @@ fn users_of_an_authorizer_that_is_not_there_are_named_with_that_reason() {
     assert_eq!(
         loaded.warnings,
         [
-            "accepted without effect, since authorizer.class.name is not set: super.users",
-            "accepted without effect, since no listener uses TLS: ssl.client.auth",
+            "these keys are accepted without effect, since authorizer.class.name is not set: super.users",
+            "these keys are accepted without effect, since no listener uses TLS: ssl.client.auth",
         ]
     );
 }

@@ -167,9 +167,7 @@ fn the_built_in_console_of_a_secured_node_needs_a_login_and_refuses_host_acls() 
     let [admin, nobody] = ["admin", "nobody"].map(|user| http.after(&http.log_in(user, PASSWORD)));
     nobody.act("create-topic", &[("topic", "t")]).expect(403, "Authorization failed");
     admin.act("create-topic", &[("topic", "t")]).expect(303, "");
-    until("the log has it", || {
-        nodes.log(1).contains("User admin at 127.0.0.1 asks to create topic t").then_some(())
-    });
+    until("the log has it", || nodes.log(1).contains("User admin at 127.0.0.1 asks to create topic t").then_some(()));
 
     nodes.run("acls --add --allow-principal User:nobody --allow-host 127.0.0.1 --operation Read --topic t");
     until("the session ends", || (nobody.get("topics").status == 403).then_some(()));

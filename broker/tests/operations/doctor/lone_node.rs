@@ -84,7 +84,7 @@ fn an_offset_below_the_log_start_is_found_and_its_command_resets_it() {
     let diagnosis = until_findings(&nodes.bootstrap(), &["offsets-deleted"]);
     assert_eq!(
         diagnosis.report.findings[0].evidence,
-        ["group too slow has committed offset 1 in orders-0, which starts at 2"]
+        ["group too slow has committed offset 1 in orders-0, but the partition's log starts at 2"]
     );
 
     cure(&diagnosis.report.findings[0].commands);
