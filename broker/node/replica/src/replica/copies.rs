@@ -62,7 +62,7 @@ impl Replicas {
                     log_dir,
                     copy,
                     "has both a log and a leftover copy from an earlier move between log dirs",
-                )
+                );
             }
             None if is_whole => {
                 if self.directories.promote(log_dir, &copy) {

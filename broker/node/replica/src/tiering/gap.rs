@@ -41,7 +41,7 @@ pub(super) fn judge(led: &Led, gap: &Range<Offset>, age: Duration) -> Verdict {
     match verdict {
         Verdict::Skip => {}
         Verdict::GiveWay => {
-            remote.warn(format_args!("{lacks}. A replica that has these offsets will become the leader"))
+            remote.warn(format_args!("{lacks}. A replica that has these offsets will become the leader"));
         }
         Verdict::WaitFor(id) => {
             let message = format!(

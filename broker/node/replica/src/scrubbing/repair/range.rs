@@ -267,7 +267,7 @@ impl Scrubber {
                 }
                 Ok(_) => {}
                 Err(reason) => {
-                    failure = Some(Failure::costly(format!("broker {broker} returned no batches: {reason}")))
+                    failure = Some(Failure::costly(format!("broker {broker} returned no batches: {reason}")));
                 }
             }
         }
