@@ -61,8 +61,8 @@ pub enum StartError {
     },
     /// The metadata log in this directory was written by another node, or by this one with another `directory.id`.
     #[error(
-        "the metadata log belongs to the quorum of {}, but this node is {member}, which is not one of these members: \
-         node.id or directory.id were changed",
+        "the metadata log lists the quorum members {}, but not this node, {member}: this node's node.id or \
+         directory.id was changed",
         list(members)
     )]
     NotAMember {

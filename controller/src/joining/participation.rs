@@ -47,10 +47,10 @@ impl Part {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartError {
     #[error(
-        "node {other} belongs to a cluster that was formed without this node, or that this node left through \"milena \
-         storage recover\". Stop node {other}. To build a cluster from this node's data, start this node first, and \
-         then start the other nodes with new log dirs. Do not delete their current log dirs if clients have written to \
-         them"
+        "node {other} belongs to a cluster that was formed without this node, or \"milena storage recover\" has \
+         separated this node from that cluster. Stop node {other}. To build a cluster from this node's data, start \
+         this node first, and then start the other nodes with new log dirs. Keep the old log dirs of the other nodes \
+         if clients have written records there"
     )]
     Stranger { other: i32 },
     #[error(

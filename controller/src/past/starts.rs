@@ -184,7 +184,7 @@ impl Starts {
                         (true, _) => {}
                         // The refusal tells the node of its earlier starts, and it connects again.
                         (false, 1) => tracing::info!(
-                            "Node {} has a new disk with its old directory.id, and must catch \
+                            "Node {} has a new disk that reuses the directory.id of its old disk. The node must catch \
                             up with the metadata quorum",
                             node.id
                         ),

@@ -222,8 +222,8 @@ impl Peers {
         (ours != theirs).then(|| {
             format!(
                 "nodes {other} and {me} belong to two different clusters with the same id: either the clusters were \
-                 created separately, or \"milena storage recover\" rebuilt the quorum of one node without the other \
-                 node. {HOW_TO_JOIN}"
+                 created separately, or \"milena storage recover\" has separated one of the nodes from the original \
+                 cluster. {HOW_TO_JOIN}"
             )
         })
     }

@@ -35,7 +35,8 @@ impl DenseRequests {
     ) -> Result<SemaphorePermit<'_>, &'static str> {
         // No client sends these with such rows.
         if matches!(ApiKey::try_from(key), Ok(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)) {
-            return Err("this API gets no extra memory, since the client could hold that memory indefinitely");
+            return Err("requests of this type get no extra memory, because a client can keep them waiting \
+                indefinitely");
         }
         let _place = self
             .waiting

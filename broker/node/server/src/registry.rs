@@ -120,7 +120,7 @@ pub async fn append(
         batch = build(BatchBuilder::new().compression(Codec::Gzip, Level::DEFAULT))?;
     }
     if batch.len() > limit {
-        let cure = format!("Raise max.message.bytes of the topic {name}, which is {limit}");
+        let cure = format!("Raise max.message.bytes of the topic {name} (currently {limit})");
         return Ok(Appended::TooLarge(format!(
             "The change to the schema registry needs {} bytes in the topic. {cure}.",
             batch.len()

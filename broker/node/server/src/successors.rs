@@ -115,9 +115,10 @@ impl Successors {
         *warned_at = Some(Instant::now());
         tracing::warn!(
             "This broker rejects requests for committed offsets and end offsets: neither a controller nor the in-sync \
-             replicas confirm that it is still the leader. Start the nodes that are down, or repair the network. With \
-             unconfirmed.leader.reads.enable=true the broker would respond as Apache Kafka does, at the risk of stale \
-             offsets. Do not restart the broker to set that key: it cannot start without a controller quorum"
+             replicas confirm that it is still the leader. Start the nodes that are down, or repair the network. Do \
+             not restart this broker now: it cannot start without a controller quorum. To serve such requests in \
+             future outages, at the risk of stale offsets as in Apache Kafka, set \
+             unconfirmed.leader.reads.enable=true"
         );
     }
 

@@ -190,8 +190,8 @@ fn add_rules(draft: &mut Draft, mirror: &Mirror, added: &[Rule]) -> Result<(), A
     rules.reverse();
     if rules.iter().map(|rule| rule.pattern.len()).sum::<usize>() > RULES_BYTES_MAX {
         let message = format!(
-            "The topic patterns of a mirror are limited to {RULES_BYTES_MAX} bytes in total. Reuse one of its existing \
-             patterns."
+            "The topic patterns of a mirror are limited to {RULES_BYTES_MAX} bytes in total. Use a pattern that the \
+             mirror already has."
         );
         return Err(ApiError::new(ResponseError::PolicyViolation, message));
     }

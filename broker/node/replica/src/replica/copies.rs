@@ -30,8 +30,8 @@ impl Replicas {
                 let stray = self.keep_copy(
                     log_dir,
                     copy,
-                    "exists in several log dirs, and the metadata does not assign the partition to the log dir of \
-                     this copy",
+                    "exists in several log dirs, and one copy is in a log dir that the metadata does not assign to \
+                     the partition",
                 );
                 found.strays.extend(stray.map(|stray| (key, stray)));
             }
@@ -104,9 +104,9 @@ impl Replicas {
         for &log_dir in &returned {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "{} contains logs that the metadata assigns to another disk, so this disk was probably absent while \
-                 the broker ran. These logs may be outdated, so a replica with a longer log is preferred as leader. \
-                 Start all brokers that have replicas of these partitions",
+                "{} contains logs that the metadata assigns to another disk. The broker probably ran without this log \
+                 dir for a while, so these logs may be outdated. Leader elections will prefer a replica with a longer \
+                 log. Start all brokers that have replicas of these partitions",
                 self.directories.path(log_dir).display()
             );
         }

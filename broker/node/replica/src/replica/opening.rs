@@ -296,8 +296,8 @@ impl Replicas {
         if !can_be_repaired && let Some(first) = reader.lost_from() {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. Replicas \
-                 repair each other only from milena.version 5 on, and this cluster has a lower version (see \
+                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. A repair \
+                 from other replicas needs milena.version 5 or higher, but this cluster has a lower version (see \
                  docs/recovery.md)",
                 log.topic_partition(), reader.log_start_offset() - 1
             );

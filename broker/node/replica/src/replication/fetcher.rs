@@ -351,9 +351,9 @@ impl Fetcher {
                 if !is_useful && failures == USELESS_ANSWERS_MAX {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
-                        "Replication of {name} is not making progress: the log on broker {} does not continue the \
-                         local log, which ends at offset {} in leader epoch {}, so this follower cannot append the \
-                         leader's records. Reassign this replica to another broker",
+                        "Replication of {name} is not making progress: the records from the leader, broker {}, cannot \
+                         be appended to this follower's log, which ends at offset {} in leader epoch {}. Reassign \
+                         this replica to another broker",
                         self.leader, read_for.fetch_offset, read_for.last_fetched_epoch
                     );
                 }

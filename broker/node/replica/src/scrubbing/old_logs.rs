@@ -175,8 +175,8 @@ impl Scrubber {
                 let doubt = if log.has_restarted && gaps[1].is_empty() {
                     "this broker's old log may have lost records in a power failure"
                 } else if is_of_keys && new.first_dirty_offset > Some(marker.last_stable_offset) {
-                    "compaction on that broker may already have removed later tombstones, which would explain the \
-                     difference"
+                    "the cause may be that compaction on that broker has already removed deleted keys and their \
+                     tombstones"
                 } else {
                     let reason = format!("broker {broker} has different records at the offsets {offsets}");
                     return Ok(Some(Kept { reason, is_alarm: true }));

@@ -116,13 +116,13 @@ impl Remote {
                 Err(error) if !error.is_lost() || !self.is_lost_for_good(place, &segment).await? => return Err(error),
                 Err(error) => {
                     self.note_loss(format!(
-                        "a replica skipped a lost index in remote storage, and may not know every producer: {error}"
+                        "a replica could not restore the producer state, because a segment index in remote storage is \
+                         lost: {error}"
                     ));
                     tracing::warn!(
                         target: "kafka.log.remote.RemoteLogManager",
-                        "A replica of {} restarts from remote storage, but the segment index that stores the producer \
-                         state is lost there. The replica may not know every producer, so it may store a retried \
-                         batch twice: {error}", self.prefix(place)
+                        "A replica of {} cannot restore the producer state, because a segment index in remote storage \
+                         is lost. If a producer retries a batch, the replica may store the batch twice: {error}", self.prefix(place)
                     );
                     if end < tier.end() {
                         offset = end + 1;

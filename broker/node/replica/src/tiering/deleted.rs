@@ -62,7 +62,7 @@ async fn empty(duties: &Duties, topic_id: Uuid) -> Result<Option<bool>, StoreErr
     let is_marked = image.store_id().is_some() || image.tiers.has_manifests();
     if is_marked && !remote.has_marker(image.store_id()).await? {
         return Err(Failure::NoBucket
-            .because("the object store is not mounted, or is not the one that had the objects of the deleted topic"));
+            .because("the object store is not mounted, or is not the store to which the deleted topic was uploaded"));
     }
     while !duties.image().is_removal_paused() {
         let is_ours = |name: &str, _| name.split_once('/').and_then(|(_, name)| Object::parse(name)).is_some();

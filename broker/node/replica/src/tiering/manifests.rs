@@ -289,9 +289,9 @@ impl<'a> Manifests<'a> {
         };
         tracing::warn!(
             target: "kafka.log.remote.RemoteLogManager",
-            "Remote storage has a newer state of {} than the cluster metadata, for example after the metadata was \
-             restored from a backup. The remote log continues with start offset {} and end offset {}. No objects are \
-             deleted while remote.log.orphan.removal.paused is set: see docs/tiering.md",
+            "The list of segments of {} in remote storage is newer than the cluster metadata, for example because the \
+             metadata was restored from a backup. The remote log now has start offset {} and end offset {}. No \
+             objects are deleted while remote.log.orphan.removal.paused is set: see docs/tiering.md",
             self.led.partition.topic_partition, next.catalog.start, next.catalog.end
         );
         self.commit(TierChange::Found, tier, id, next).await?;

@@ -41,8 +41,8 @@ pub(super) async fn upload(
         Box::pin(led.duties.scrubber.fill_gaps(&led.partition, base..end)).await.map_err(TierError::Local)?;
         if led.read(move |reader| reader.closed_segment(base, end)).await?.is_none_or(|now| !now.is_same_as(&closed)) {
             return Err(TierError::Local(
-                "missing offsets of the segment were copied from another replica during the upload, so the upload is \
-                 outdated"
+                "the upload is outdated, because the segment was repaired with records from another replica during \
+                 the upload"
                     .to_owned(),
             )
             .into());

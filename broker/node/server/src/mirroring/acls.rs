@@ -134,17 +134,17 @@ fn wanted(
     found.users.extend(wanted.users().map(str::to_owned));
     if wanted.held_back > 0 {
         let message = format!(
-            "{} ACLs of the source could affect this cluster's own topics or groups, so they are restricted to \
-             mirrored topics or not copied; to copy them unchanged, set mirror.acl.include, for example to *",
+            "{} ACLs of the source could affect this cluster's own topics or groups, so the mirror narrows them to \
+             the mirrored topics or skips them; to copy them unchanged, set mirror.acl.include, for example to *",
             wanted.held_back
         );
         differs(found, message);
     }
     for topic in &wanted.closed {
         if matches!(Standing::of(&image, &link.name, topic), Standing::Copy { state: MirrorState::Stopping, .. }) {
-            let message = "an ACL of the source denied Write to User:* before mirroring began, and that ACL was \
-                 copied, so it also blocks producers in this cluster; if it was added to block producers for the \
-                 cutover, remove it from this cluster";
+            let message = "an ACL that denies Write to User:* blocks producers in this cluster. The mirror copied \
+                 this ACL because it existed at the source before mirroring began. If the ACL was meant only to stop \
+                 the source's producers for the cutover, remove it from this cluster";
             found.trouble(Some(topic.as_str()), message);
         }
     }

@@ -15,8 +15,8 @@ pub(super) fn warning(authorizer: Option<&Authorizer>, claim: Option<&str>) -> O
     (!reachable.is_empty()).then(|| {
         format!(
             "reads the user name from the claim {claim} of an OAuth token, and super.users contains {}. Anybody who \
-             can choose such a name at the identity provider becomes a super user. Reserve these names there, or \
-             change sasl.oauthbearer.sub.claim.name",
+             can choose such a name at the identity provider becomes a super user. Prevent users from choosing these \
+             names, or change sasl.oauthbearer.sub.claim.name",
             reachable.join(", ")
         )
     })

@@ -93,9 +93,9 @@ pub enum StartError {
     },
     /// Partitions of a cluster whose metadata is gone: starting would make an empty cluster beside them.
     #[error(
-        "{dir} contains partitions (such as {example}) and a meta.properties, but no log dir contains the metadata log \
-         that describes them; nothing was changed. Mount or restore the log dir with the metadata log. To start \
-         without these partitions, keep them and set log.dirs to a new directory"
+        "{dir} contains partitions (such as {example}) and a meta.properties, but no log dir contains the metadata \
+         log that describes them; nothing was changed. Mount or restore the log dir with the metadata log. To start \
+         without these partitions, set log.dirs to a new directory, and do not delete the old one"
     )]
     MetadataMissing {
         /// The log dir.

@@ -167,8 +167,8 @@ fn join(
 ) -> Result<(), String> {
     if topic.id != *topic_id {
         return Err(
-            "The failback is rejected. The source has copied a different topic with this name, not the topic in \
-            this cluster."
+            "The failback is rejected. The source's topic is not a copy of this cluster's topic: it was copied from a \
+            different topic with the same name."
                 .to_owned(),
         );
     }

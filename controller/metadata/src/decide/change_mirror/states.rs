@@ -98,8 +98,7 @@ pub(super) fn fail(draft: &mut Draft, mirror: &str, failures: &[(Uuid, Arc<str>)
 
 pub(super) fn check_recoverable(context: &Context<'_>) -> Result<(), ApiError> {
     if is_disabled(context) {
-        let message =
-            "A recovery deletes the copy of a topic, which is not allowed because delete.topic.enable is false.";
+        let message = "--recover must delete this cluster's copy of the topic, but delete.topic.enable is false.";
         return Err(ApiError::new(ResponseError::TopicDeletionDisabled, message));
     }
     Ok(())

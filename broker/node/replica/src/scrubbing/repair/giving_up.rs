@@ -30,8 +30,8 @@ impl Scrubber {
         let (facts, ()) = self.decide(target, |situation| situation.may_give_up()).await?;
         if !self.node.image().features.records_integrity() {
             return Err(Failure::cheap(
-                "records cannot be declared lost at this milena.version, since other replicas would not keep their \
-                 copies of the lost records: raise milena.version to 7 first",
+                "records cannot be declared lost at this milena.version, because other replicas that still have these \
+                 records would delete them: raise milena.version to 7 first",
             ));
         }
 

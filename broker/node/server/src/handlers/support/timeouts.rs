@@ -33,8 +33,8 @@ pub(crate) async fn with_timeout<R: HasOutcome, F: Future<Output = Result<R, Res
         let error = milena_protocol::errors::name(code);
         tracing::info!(
             target: "kafka.server.KafkaApis",
-            "{api} failed with {error}. The request's timeout was zero or negative, which means \"do not wait\", so \
-             the client did not get this result"
+            "{api} failed with {error}. The client did not receive this error, because its request had a timeout of \
+             zero or less and did not wait for the result"
         );
     }
     Err(ResponseError::RequestTimedOut)

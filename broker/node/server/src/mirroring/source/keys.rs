@@ -150,11 +150,10 @@ impl Grants for Keys {
             return Err(format!("start every broker with {NODE_CREDENTIALS}=true"));
         }
         if !self.verifies_hosts_publicly() {
-            return Err(
-                "use the node's credentials, which requires security.protocol=SASL_SSL, no truststore, and an \
-                 ssl.endpoint.identification.algorithm that is not empty in the mirror's configuration"
-                    .to_owned(),
-            );
+            return Err("use the node's credentials, for which the mirror's configuration must have \
+                 security.protocol=SASL_SSL, no truststore, and host name verification enabled \
+                 (ssl.endpoint.identification.algorithm)"
+                .to_owned());
         }
 
         let variables = std::env::vars_os();

@@ -116,8 +116,7 @@ impl SharePartition {
             let (group, name) = (&self.key.group, self.name(shares));
             tracing::info!(
                 target: LOGGER,
-                "The dead letters of the share group {group:?} for {name} are no longer blocked from being written to \
-                 the dead letter topic"
+                "The share group {group:?} is no longer waiting to write records of {name} to the dead letter topic"
             );
         }
     }

@@ -140,8 +140,8 @@ impl Adoption {
         let mut in_sync = zookeeper::in_sync_brokers(&cluster).into_iter();
         if let Some(id) = in_sync.find(|id| !(is_awaited(id) || facts.contains_key(id) || self.gone.contains(id))) {
             return Err(format!(
-                "broker {id} joined an ISR while this node was waiting for the other nodes to begin the migration, so \
-                 this node's list of brokers is outdated. Restart this node"
+                "this node's list of brokers is outdated: broker {id} joined an ISR while this node was waiting for \
+                 the migration to begin. Restart this node"
             )
             .into());
         }

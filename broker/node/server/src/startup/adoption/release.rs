@@ -183,7 +183,7 @@ fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Find
         findings.refusals.push(Refusal::new(
             "This node's metadata was replaced by a recovery or a restore, and the retention settings in the new \
              metadata may remove records that you need",
-            "Start Milena, and follow its warnings about paused retention",
+            "Start Milena, and follow the instructions in its log warnings about paused retention",
         ));
     }
     findings

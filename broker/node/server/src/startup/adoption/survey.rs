@@ -89,7 +89,8 @@ pub(super) async fn znodes(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCl
 
     if let Some(ours) = dirs.cluster_id().filter(|ours| cluster.cluster_id().as_ref() != Some(ours)) {
         let theirs = cluster.cluster_id().map_or_else(|| "no cluster".to_owned(), |id| format!("the cluster {id}"));
-        let reason = format!("The log dirs belong to the cluster {ours}, but {} has {theirs}", ensemble.connect);
+        let reason =
+            format!("The log dirs belong to the cluster {ours}, but ZooKeeper at {} has {theirs}", ensemble.connect);
         return Err(Refusal::new(reason, "Restore ZooKeeper's data, and check the chroot in zookeeper.connect").into());
     }
     Ok(cluster)

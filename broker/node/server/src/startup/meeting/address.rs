@@ -119,8 +119,8 @@ pub(super) fn changed_security(config: &ServerConfig, note: &Note) -> Option<Str
         [old, &new].map(|it| it.mechanism.iter().fold(it.protocol.clone(), |name, by| format!("{name} with {by}")));
     Some(format!(
         "The security protocol of the controller's port changes from {old} to {new}, to match the inter-broker \
-         listener. This node can then reach only nodes with the same change, so all nodes must be stopped and changed \
-         together. For a rolling restart, keep the old protocol: set \"{}\". See docs/zookeeper.md",
+         listener. This node cannot reach nodes that still use the old protocol, so all nodes must be stopped and \
+         changed together. For a rolling restart, keep the old protocol: set \"{}\". See docs/zookeeper.md",
         lines.join("\" and \"")
     ))
 }
