@@ -117,7 +117,7 @@ impl<'a> Survey<'a> {
         newer.refuse(
             findings,
             "The metadata is older than these logs, which have a higher leader epoch than the metadata lists",
-            "Include the controller that stopped last in the migration, with its own metadata log. If the logs were \
+            "Find the controller that stopped last, and migrate it too, with its own metadata log. If the logs were \
              copied from another cluster, start Kafka once and shut it down cleanly",
         );
 

@@ -66,18 +66,20 @@ pub enum Obstacle {
     #[error("no other replica can be read")]
     NoSource,
     /// The operator can start that broker, or give the records up.
-    #[error("broker {0} may have the missing oldest records of this replica, but does not provide them")]
+    #[error(
+        "broker {0} may have the missing oldest records of this replica, but they cannot be copied from that broker now"
+    )]
     AwaitsBroker(i32),
     /// The controller is about to elect another replica.
     #[error(
-        "this replica is still the leader; with milena.version 7 or later, a complete replica (one that is missing \
-        no records) takes over as the leader"
+        "this replica cannot be repaired while it is the leader. With milena.version 7 or later, a replica that has \
+        all records takes over as the leader"
     )]
     StillLeads,
     /// The operator can accept the loss with `--prefer` and this broker.
     #[error(
-        "no complete replica has all its records. If no replica with these records comes back online, accept the loss: \
-         verify the partition with --prefer {0}"
+        "no available replica is known to have all the records that this replica needs. If no replica with these \
+         records comes back online, accept the loss: verify the partition with --prefer {0}"
     )]
     NoCompleteReplica(i32),
     /// This log has diverged from that of an incomplete leader. Only the operator can choose between them.

@@ -9,9 +9,9 @@ use crate::patterns::{Patterns, check_count, compile};
 use crate::settings::Settings;
 
 /// Why a paused topic cannot begin its cut-over.
-pub const PAUSED: &str = "is PAUSED, and a cutover would delete from the copy all records that the source has deleted \
-    since the pause. To keep the copy as it is, check its retention.ms and run --stop --force. To accept the source's \
-    deletions and config changes, run --resume";
+pub const PAUSED: &str = "is PAUSED. Records that the source has deleted since the pause would be deleted here too \
+    during a cutover. To keep the copy as it is, check its retention.ms and run --stop --force. To accept the \
+    source's deletions and config changes, run --resume";
 
 /// Selects topics that are not mirrored yet. A mirrored topic stays so whatever its name.
 #[derive(Debug)]

@@ -10,9 +10,9 @@ use uuid::Uuid;
 use crate::api::{Mirror, Partition, State, Topic};
 
 /// Why a topic without a stopped copy at the source is not mirrored.
-pub const COLLISION: &str = "a topic with this name exists here, and the source's topic is not a stopped copy of it, \
-    so this is not a failback. Exclude the topic from the mirror, or move the records and clients of this cluster's \
-    topic to a topic with another name";
+pub const COLLISION: &str = "a topic with this name exists here. An existing topic can be mirrored only in a \
+    failback, where the source's topic is a stopped copy of it. Exclude the topic from the mirror, or move this \
+    cluster's records and clients to a topic with another name";
 
 /// What the ends of a topic's partitions allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,8 +50,8 @@ pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Resul
             end.ok_or_else(|| format!("the end offset of partition {index} is unknown; its leader does not respond"))?;
         let (stop, parting) = partition(copy, index).map_or((None, None), |it| (it.stop_offset, it.parting));
         if stop.is_some() && stop < stored.stop_offset {
-            return Err("the source's copy is older than this topic's own cutover, so this cluster has the newer \
-                records; mirror in the other direction, from this cluster to the source"
+            return Err("this cluster has the newer records, because the topic was cut over to this cluster after it \
+                was cut over to the source; mirror in the other direction, from this cluster to the source"
                 .to_owned());
         }
 

@@ -317,8 +317,8 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
     let selector = values.optional_text("replica.selector.class").map(str::trim).unwrap_or_default();
     if ![RACK_AWARE_REPLICA_SELECTOR, LEADER_SELECTOR, ""].contains(&selector) {
         let reason = format!(
-            "a custom Java selector cannot run in this broker; {RACK_AWARE_REPLICA_SELECTOR} lets consumers read from \
-             a replica in their rack, and without the key they read from leaders"
+            "a custom Java selector cannot run in this broker. Use {RACK_AWARE_REPLICA_SELECTOR} to let consumers \
+             read from a replica in their rack, or remove the key to let them read from leaders"
         );
         return refused("replica.selector.class", selector, &reason);
     }
@@ -328,7 +328,7 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
         return refused(
             key,
             "[hidden]",
-            "config.providers resolve only the references that are in the configuration at startup",
+            "a reference to a config provider is resolved only if it is in the configuration at startup",
         );
     }
     Ok(())

@@ -42,8 +42,8 @@ fn node_id(set: &mut BTreeMap<String, String>, warnings: &mut Vec<String>) -> Re
         let node_id = set.get("node.id").map_or("1", |id| id.trim());
         if !set.contains_key("zookeeper.connect") {
             warnings.push(format!(
-                "broker.id=-1 needs ZooKeeper to generate an id: a new node uses node.id={node_id}; set that instead \
-                 of broker.id=-1"
+                "broker.id=-1 is ignored, since only ZooKeeper can generate an id. A new node gets the id {node_id}. \
+                 Replace broker.id=-1 with node.id={node_id}"
             ));
         }
     }
@@ -69,7 +69,7 @@ fn listeners(set: &mut BTreeMap<String, String>, unset: Unset, warnings: &mut Ve
     let (advertised_host, advertised_port) = (value("advertised.host.name"), value("advertised.port"));
     let mut translate = |keys: &str, key: &str, text: String| {
         if set.contains_key(key) {
-            warnings.push(format!("{keys} were removed in Kafka 3.0 and are ignored: {key} is set"));
+            warnings.push(format!("{keys} were removed in Kafka 3.0 and are ignored, since {key} is set"));
         } else if unset == Unset::LoopbackListeners && key == "listeners" {
             warnings.push(format!("{keys} were removed in Kafka 3.0 and are ignored: set listeners instead"));
         } else {

@@ -102,8 +102,8 @@ impl Providers {
         let Some((name, place)) = whole_reference(value) else { return Ok(None) };
         let Some(provider) = self.0.get(name).filter(|provider| provider.allows_mirrors) else {
             return Err(format!(
-                "the broker has no such provider with {KEY}.NAME.param.allow.mirrors=true, the setting that lets \
-                 mirrors use a config provider"
+                "the config provider does not exist, or mirrors may not use it. To let mirrors use a provider, set \
+                 {KEY}.NAME.param.allow.mirrors=true on the broker"
             ));
         };
         let place = provider.place(name, place)?;
@@ -211,13 +211,12 @@ impl Provider {
     fn check_allows_mirror(&self, place: &Place<'_>) -> Result<(), String> {
         match place {
             Place::Variable(_) if self.allowed_variables.is_none() => {
-                Err("a provider for mirrors needs allowlist.pattern, which limits the environment variables that \
-                     mirrors may read"
+                Err("set allowlist.pattern on the config provider, to limit the environment variables that mirrors \
+                     may read"
                     .to_owned())
             }
             Place::Key(..) | Place::File(_) if self.allowed_paths.is_empty() => {
-                Err("a provider for mirrors needs allowed.paths, which limits the files that mirrors may read"
-                    .to_owned())
+                Err("set allowed.paths on the config provider, to limit the files that mirrors may read".to_owned())
             }
             Place::Kubernetes(_) => Err(
                 "a mirror may not refer to Kubernetes objects in its configuration: mount the Secret as a file, and \

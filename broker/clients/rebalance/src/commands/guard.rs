@@ -40,8 +40,8 @@ impl Guard {
                 answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
             });
             updated.await?;
-            say("The nodes now guard their directories against Apache Kafka, which can no longer start on them by \
-                mistake. A stopped node gets this protection at its next startup.");
+            say("The nodes now guard their directories so that Apache Kafka cannot start on them by mistake. A \
+                stopped node gets this protection at its next startup.");
             say("Apache Kafka can start on these directories only after milena storage release has been run on them.");
             Ok(())
         })

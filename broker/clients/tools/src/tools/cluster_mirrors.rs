@@ -30,7 +30,10 @@ const OPTIONS: &[Opt] = &[
     flag(&["start"], "Mirror the topics that match --topics, including topics that are created later."),
     flag(&["list"], "List the mirrors."),
     flag(&["describe"], "Show states, end offsets, lag and errors."),
-    flag(&["pause"], "Pause mirroring. While paused, this cluster keeps the records that the source cluster deletes."),
+    flag(
+        &["pause"],
+        "Pause mirroring. Records that the source cluster deletes during the pause are kept in this cluster.",
+    ),
     flag(
         &["resume"],
         "Resume mirroring after a pause, a failure or an interrupted --stop. Records that the source cluster has \

@@ -23,7 +23,10 @@ const OPTIONS: [Opt; 22] = [
     COMMAND_CONFIG,
     NEW_CONSUMER,
     flag(&["list"], "List all consumer groups."),
-    flag(&["describe"], "Show a group's offsets and lag; or its members, or its state."),
+    flag(
+        &["describe"],
+        "Show a group's offsets and lag. With --members or --state, show its members or state instead.",
+    ),
     flag(&["delete"], "Delete groups and their offsets. The groups must have no members."),
     flag(&["delete-offsets"], "Delete a group's offsets for the given topics."),
     flag(&["reset-offsets"], "Reset a group's offsets. They are changed only with --execute."),

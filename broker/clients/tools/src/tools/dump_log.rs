@@ -22,11 +22,11 @@ use decoder::Decoder;
 const OPTIONS: &[Opt] = &[
     value(&["files"], "file,…", "Files that end in .log, .index, .timeindex, .txnindex, .snapshot or .checkpoint."),
     flag(&["deep-iteration"], "Print a line for each record, too."),
-    flag(&["print-data-log"], "Print keys and values, too. Each decoder option turns this on too."),
+    flag(&["print-data-log"], "Print keys and values, too. Any decoder option implies this option."),
     flag(&["skip-record-metadata"], "Print only key and value of a record."),
     flag(&["verify-index-only"], "Check an index against its log segment, without printing the index."),
     flag(&["index-sanity-check"], "Check only the size and the last entry of an index."),
-    value(&["max-bytes"], "bytes", "Read only the beginning of a segment."),
+    value(&["max-bytes"], "bytes", "Read at most this many bytes of each segment."),
     value(&["max-message-size"], "bytes", "Has no effect: batches of any size are read."),
     optional(&["key-decoder-class"], "class", "StringDecoder (the default), IntegerDecoder or LongDecoder."),
     optional(&["value-decoder-class"], "class", "As --key-decoder-class, for values."),

@@ -93,8 +93,8 @@ async fn read_new(target: &Registry, old: &Contents, shell: &mut Shell) -> Resul
 async fn import(target: &Registry, old: &Contents, new: &mut Contents, shell: &mut Shell) -> Result<(), End> {
     let aliases = copy::aliases(old);
     if !aliases.is_empty() {
-        let title = "Nothing was changed, because an alias hides the versions of these subjects in the old registry. \
-            Remove their aliases there before you copy the registry:";
+        let title = "Nothing was changed, because these subjects have an alias in the old registry, so their own \
+            versions cannot be read. Remove the aliases there before you copy the registry:";
         return Err(End::failed(report(title, aliases)));
     }
 

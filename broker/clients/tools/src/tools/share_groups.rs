@@ -26,7 +26,10 @@ const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List all share groups."),
-    flag(&["describe"], "Show a group's start offsets and lag; or its members, or its state."),
+    flag(
+        &["describe"],
+        "Show a group's start offsets and lag. With --members or --state, show its members or state instead.",
+    ),
     flag(&["delete"], "Delete share groups and their state. The groups must have no members."),
     flag(&["delete-offsets"], "Delete a share group's offsets and delivery state for the given topics."),
     flag(&["reset-offsets"], "Set a group's start offsets. It needs --dry-run or --execute."),

@@ -29,7 +29,10 @@ const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List all streams groups."),
-    flag(&["describe"], "Show the lag of a running group; or its members, or its state."),
+    flag(
+        &["describe"],
+        "Show a running group's lag. With --members or --state, show a group's members or state instead.",
+    ),
     flag(&["delete"], "Delete streams groups and their offsets. The groups must have no members."),
     flag(&["delete-offsets"], "Delete a group's offsets for the given input topics."),
     flag(&["reset-offsets"], "Set a group's offsets. It needs --dry-run or --execute."),

@@ -21,8 +21,8 @@ const OPTIONS: [Opt; 5] = [
     value(
         &["prefer"],
         "broker id",
-        "The broker whose records win where replicas differ: the other brokers copy its records and quarantine their \
-         own. If every replica has known corruption or loss, the records that this broker is missing are declared \
+        "Where replicas differ, keep this broker's records. The other brokers copy them and quarantine their own. If \
+         every replica is known to be corrupt or incomplete, the records that this broker is missing are declared \
          lost. Requires --topic and --partition.",
     ),
 ];

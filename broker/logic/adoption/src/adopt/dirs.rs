@@ -24,8 +24,7 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
         if image.topics.is_empty() && image.brokers.is_empty() {
             strays.refuse(
                 findings,
-                "Kafka's metadata was never used (it lists no topics and no brokers), but partitions exist in the log \
-                 dirs",
+                "Kafka's metadata lists no topics and no brokers, but partitions exist in the log dirs",
                 "Check that metadata.log.dir and the controllers belong to this cluster",
             );
             return Ok(());

@@ -82,6 +82,6 @@ fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {
     nameless.map(|found| found.path.display()).collect::<Names>().refuse(
         findings,
         "Kafka discards these logs, because they have no readable partition.metadata",
-        "Start Milena once, which writes that file, and shut it down cleanly",
+        "Start Milena once to write partition.metadata, and then shut Milena down cleanly",
     );
 }

@@ -35,7 +35,7 @@ impl Obstacle {
             Self::Migration => (
                 "A migration to KRaft has begun, so ZooKeeper may be out of date",
                 "Finish the migration to KRaft, and then migrate from KRaft to Milena. Or roll the KRaft migration \
-                 back and delete that znode",
+                 back and delete the znode /migration",
             ),
             Self::Unreadable => {
                 ("Znodes are corrupt or have an unknown format", "Repair or delete them with zookeeper-shell.sh")

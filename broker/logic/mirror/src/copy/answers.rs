@@ -201,8 +201,8 @@ impl PartitionCopy {
         if at < local.end && !local.is_empty() {
             let last = local.end - 1;
             self.fail(format!(
-                "the source has different records than this cluster at the offsets {at} to {last}: the source's batch \
-                 extends beyond them, but this cluster's log ends there"
+                "the source has different records than this cluster at the offsets {at} to {last}: this cluster's log \
+                 ends in the middle of one of the source's batches"
             ));
             return Ok(None);
         }

@@ -224,9 +224,9 @@ impl PartitionCopy {
         let age_ms = self.lag.reached().map(|reached| now.wall_ms.saturating_sub(reached.at_ms).max(1));
         let threat = self.threat(local, now).map(|(behind_ms, retention_ms)| {
             format!(
-                "the copy is {behind_ms} ms behind the source. Once it is more than {retention_ms} ms \
-                 (delete.retention.ms) behind, it fails at the first offset that compaction has removed. Let the copy \
-                 catch up: raising delete.retention.ms at the source helps only after it has caught up"
+                "the copy is {behind_ms} ms behind the source. If this lag exceeds {retention_ms} ms \
+                 (delete.retention.ms), mirroring fails at the first offset that compaction has removed. Let the copy \
+                 catch up. A higher delete.retention.ms at the source helps only after the copy has caught up"
             )
         });
         let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).collect();

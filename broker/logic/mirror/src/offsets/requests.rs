@@ -52,8 +52,9 @@ pub enum Coordinators {
 
 impl Coordinators {
     /// Why `Hidden` leaves a doubt.
-    pub const HIDDEN: &str = "the mirror's user has no Describe permission on __consumer_offsets at the source, so the \
-        mirror cannot check that all group coordinators are up, and a group whose coordinator is down may be missing";
+    pub const HIDDEN: &str = "the mirror's user has no Describe permission on __consumer_offsets at the source, so \
+        the mirror cannot check that all group coordinators are up. If a coordinator is down, its groups may be \
+        missing";
 
     /// Reads an answer that was asked for that topic alone.
     pub fn of(answer: &MetadataResponse) -> Self {

@@ -96,8 +96,8 @@ impl Call<'_> {
             "another subject".to_owned()
         };
         Err(Response::not_permitted(format!(
-            "Another registry has also assigned id {id} to a different schema, in {name}. Delete that version \
-             permanently first."
+            "Another registry has assigned id {id} to a different schema, which is stored in {name}. Delete that \
+             schema's version permanently first."
         )))
     }
 

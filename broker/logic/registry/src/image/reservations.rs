@@ -123,9 +123,9 @@ impl Image {
     pub fn lost_ids(&self) -> Option<String> {
         (self.log_start > self.skip.map_or(0, |skip| skip.log_start)).then(|| {
             format!(
-                "the first {} records of the registry's topic were deleted, so schemas are lost whose ids may still be \
-                 used by records in other topics. Import the schemas that you still have, with their original ids. \
-                 Then send POST /ids/skip, so that new schemas get higher ids than the lost ones",
+                "the first {} records of the registry's topic were deleted, so schemas are lost. Records in other \
+                 topics may still use the ids of these schemas. Import the schemas that you still have, with their \
+                 original ids. Then send POST /ids/skip, so that new schemas get higher ids than the lost ones",
                 self.log_start
             )
         })

@@ -367,7 +367,7 @@ fn simple_rule(rule: &Rule, facts: &Facts<'_>) -> Option<(&'static str, String)>
         Rule::Unresolved(target) => Some((
             "REFERENCE_UNRESOLVED",
             format!(
-                "only the reader has the $ref \"{}\", and its target is unknown: keep it in both schemas",
+                "only the reader has the $ref \"{}\", and its target is unknown: use the same $ref in both schemas",
                 short(target)
             ),
         )),

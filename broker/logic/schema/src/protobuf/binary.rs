@@ -100,7 +100,11 @@ pub(super) fn take_field<'a>(bytes: &mut &'a [u8]) -> Result<(i32, Raw<'a>), Err
             (_, GROUP_START) => depth += 1,
             (_, GROUP_END) if depth > 0 => depth -= 1,
             (end, GROUP_END) if end == number => return Ok((number, Raw::Group(&start[..length]))),
-            (_, GROUP_END) => return Err(Error("a group ends with a different field number".to_owned())),
+            (_, GROUP_END) => {
+                return Err(Error(
+                    "the start tag and the end tag of a Protobuf group have different field numbers".to_owned(),
+                ));
+            }
             (_, wire_type) => _ = Raw::take(bytes, wire_type)?,
         }
     }

@@ -86,8 +86,8 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     let latest = read_logs(&mut session.client, &topics).await;
     if !options.has("force") && !only_tiered(&latest).is_subset(&tiered) {
         return Err(refusal(
-            "More records are now only in remote storage than the plan above shows, and they would be lost. Nothing \
-             was deleted; run --recover again.",
+            "Since the plan above was printed, more records exist only in remote storage. These records would be \
+             lost. Nothing was deleted; run --recover again.",
         ));
     }
     // The request names each topic, so that one that fails meanwhile stays.
@@ -184,8 +184,8 @@ fn plan(topics: &[Doomed], logs: &Logs, sets_aside: bool) -> Vec<String> {
     }
     if !sets_aside {
         lines.push(
-            "A broker in this cluster runs an earlier release. It DELETES its logs instead of quarantining them. \
-             Upgrade it first."
+            "A broker in this cluster runs an earlier release. It DELETES its logs of these topics instead of \
+             quarantining them. Upgrade that broker first."
                 .to_owned(),
         );
     }

@@ -241,8 +241,8 @@ fn warnings(source: &str, topics: &[Topic]) -> Vec<String> {
         [
             "If the source cluster relies on allow.everyone.if.no.acl.found, adding the first ACL to a topic also \
              locks out its consumers and this mirror. Add ALLOW ACLs for them first.",
-            "After the first write to this cluster, you cannot fail back to a hosted Kafka service and keep the same \
-             offsets.",
+            "If the source is a hosted Kafka service, a failback after the first write to this cluster cannot \
+             preserve offsets.",
         ]
         .map(str::to_owned),
     );
@@ -287,9 +287,9 @@ fn risks(mirror: &Mirror) -> Vec<String> {
     lines.extend(doubts(mirror));
     if let Some(topic) = mirror.topics.iter().find(|topic| topic.has_schemas && topic.state != State::Stopped) {
         lines.push(format!(
-            "Topic {} may be missing the latest schemas, which copied records may already use. Milena's schema \
-             registry skips a range of ids to avoid conflicts; other registries would assign the missing ids to new \
-             schemas.",
+            "Topic {} may be missing the latest schemas, although copied records may use their ids. Milena's schema \
+             registry skips a range of ids, so that it does not reuse these ids. Other registries would assign them \
+             to new schemas.",
             topic.name
         ));
     }

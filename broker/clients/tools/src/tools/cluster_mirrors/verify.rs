@@ -91,7 +91,8 @@ async fn connect(mirror: &Mirror, config: Option<BTreeMap<String, String>>) -> R
     if id != mirror.source_cluster_id {
         let wanted = &mirror.source_cluster_id;
         return Err(refusal(format!(
-            "The address of the source leads to the cluster {id}, and not to the mirror's source cluster {wanted}."
+            "The cluster at the source's address has the id {id}, but the mirror's source cluster has the id \
+             {wanted}."
         )));
     }
     Ok(source)

@@ -12,9 +12,9 @@ type Wording = (&'static str, &'static str);
 
 const PROPERTY_ADDED: Wording = (
     "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
-    "only the reader declares this property, but the writer is open (it allows undeclared properties), so its records \
-     may already have the property with any value. A property can be added only if the writer has \
-     \"additionalProperties\": false. Otherwise set the subject's compatibilityPolicy to LENIENT with PUT \
+    "only the reader declares this property. The writer allows undeclared properties, so the writer's records may \
+     already have this property with any value. A property can be added only if the writer has \
+     \"additionalProperties\": false. To add it anyway, set the subject's compatibilityPolicy to LENIENT with PUT \
      /config/SUBJECT",
 );
 const PROPERTY_REMOVED: Wording = (

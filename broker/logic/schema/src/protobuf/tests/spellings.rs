@@ -92,7 +92,7 @@ fn the_records_of_groups_and_editions_decode_and_encode_to_the_same_bytes() {
         assert_eq!(schema.encode(&json, Some(name)).unwrap(), record(name), "{name}");
     }
     refused(of_2023.encode(&Json::Object(Vec::new()), None), "field sku: it is required");
-    refused(groups.decode(b"\0\x0b\x12\x01a\x14"), "a different field number");
+    refused(groups.decode(b"\0\x0b\x12\x01a\x14"), "different field numbers");
     refused(groups.decode(&[&[0][..], &b"\x0b".repeat(100_000)].concat()), "ends inside");
 }
 

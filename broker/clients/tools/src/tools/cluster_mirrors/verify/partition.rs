@@ -200,8 +200,8 @@ impl Sides {
             };
             if stop.is_some() && is_tail_compacted && difference != Difference::Changed {
                 Finding::NotSeen(format!(
-                    "at offset {offset} {what}; this may be harmless, because a tombstone from after the cutover may \
-                     have expired"
+                    "at offset {offset} {what}; this may be harmless: the key may have been deleted after the \
+                     cutover, by a tombstone that has since expired"
                 ))
             } else {
                 Finding::Different(format!("the first difference is at offset {offset}: {what}"))
@@ -222,7 +222,10 @@ async fn read_tail(mut tail: Reader<'_>, keys: &mut Keys) -> Result<bool, Error>
             keys.take_later(&record);
         }
         if Instant::now() >= give_up {
-            return Err(Error::local("KafkaException", "the producers write faster than this command reads"));
+            return Err(Error::local(
+                "KafkaException",
+                "this command cannot reach the end of the log, because producers write faster than it reads",
+            ));
         }
     }
     Ok(tail.has_gap)
