@@ -112,10 +112,8 @@ enum Command {
     /// Start a fresh broker or cluster for tests, to run a command against it or as a test fixture
     Dev(dev::Arguments),
     /// Start several brokers on this machine, to try a cluster; also kafka-cluster.sh
-    #[command(
-        after_help = "With a command such as cluster-id or list-endpoints, this runs kafka-cluster.sh: see milena \
-            help kafka-cluster"
-    )]
+    #[command(after_help = "milena cluster also runs the commands of kafka-cluster.sh, such as cluster-id and \
+            list-endpoints: see milena help kafka-cluster")]
     Cluster(cluster::Arguments),
     /// Find out why a client cannot connect, and what is wrong with a cluster
     Doctor(milena_doctor::Arguments),
@@ -232,8 +230,8 @@ pub fn run(
             let (sources, ports) = config.sources(environment);
             let lacks_console = || given(&sources).is_ok_and(|keys| !keys.contains_key("console.listener"));
             let is_closed_by_key = sources.file.is_none() && ports == Defaults::Closed && lacks_console();
-            let note = "The console is disabled, because a config key is set: it starts by default only on a broker \
-                with no configuration. To enable it, set console.listener=http://127.0.0.1:9480";
+            let note = "The console is disabled, because it starts automatically only when no config key is set. To \
+                enable it, set console.listener=http://127.0.0.1:9480";
             let notes = is_closed_by_key.then(|| note.to_owned()).into_iter().collect();
             serve::run(&sources, &place, serve::Extras { notes, ports, ..serve::Extras::default() })
         }

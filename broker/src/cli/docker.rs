@@ -139,7 +139,7 @@ fn replicate_internal_topics(setup: &mut Setup) {
             "one replica by default. If the cluster has several brokers"
         } else {
             setup.extras.fitted_keys = FittedKeys::except(|key| setup.key(key).is_some());
-            "one replica per broker that is running when they are created, at most 3. To choose the replication factor"
+            "one replica per running broker (at most 3) when they are created. To choose the replication factor"
         };
         setup.extras.warnings.push(format!(
             "the offsets topic and the transaction state topic get {replicas}, set \

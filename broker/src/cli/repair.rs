@@ -69,8 +69,10 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
         ));
     }
     if !arguments.yes {
-        say("Nothing was changed. If another replica is in sync, copy that replica instead of repairing this one: it \
-            still has the lost records.");
+        say(
+            "Nothing was changed. If another replica is in sync, that replica still has the lost records: restore the \
+            partition from it instead (see docs/recovery.md).",
+        );
         say("Otherwise add --yes to remove the corrupt bytes and keep all other records.");
         return Ok(());
     }

@@ -100,7 +100,7 @@ pub(super) fn client_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>
 /// The part of `milena help` about tools.
 pub(super) fn help() -> String {
     let others = [
-        ("server-start", "Start a broker, like milena without a command"),
+        ("server-start", "Start a broker; the same as running milena with no command"),
         ("server-stop", "The same as milena stop"),
         (run_class::NAME, "Run one of these tools by the name of its Java class"),
     ];

@@ -47,8 +47,10 @@ pub(super) fn start(arguments: &Arguments) -> ExitCode {
 pub(super) fn stop() -> ExitCode {
     match LocalRosters::of_user().stop() {
         Ok(0) => say("Nothing to stop: no local roster (the file that replaces ZooKeeper) is active."),
-        Ok(_) => say("The local roster (the file that replaces ZooKeeper) is stopped. Running brokers continue, but \
-            new brokers no longer find them."),
+        Ok(_) => {
+            say("The local roster (the file that replaces ZooKeeper) is no longer used. Running brokers continue, \
+                 but new brokers no longer find them.");
+        }
         Err(error) => return fail(&error.to_string()),
     }
     ExitCode::SUCCESS

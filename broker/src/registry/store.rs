@@ -150,8 +150,8 @@ impl Store {
                 }
                 _ if is_in_doubt => {}
                 Ok(Attempt::Again) => {
-                    "the registry's topic ends with records that are not committed, or other writers keep appending to \
-                     it"
+                    "the newest records of the registry's topic are not committed yet, or other clients keep writing \
+                     to the topic"
                         .clone_into(obstacle);
                 }
                 Err(failure) => *obstacle = failure.message,

@@ -108,8 +108,8 @@ metrics! {
         "Appends that failed because of invalid records, a wrong sequence number or too few replicas.";
     FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalFetchRequestsPerSec" "Count")
-        "Partitions in Fetch requests. A partition without new records may be counted up to 5 seconds late, and is not \
-         counted if its fetch session ends first.";
+        "Fetch requests, counted once for each partition. For idle partitions, the count may lag by up to 5 seconds, \
+         and may miss the last fetches of a fetch session.";
     FAILED_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedFetchRequestsPerSec" "Count")
         "Partitions in Fetch requests that failed with a storage error.";
@@ -226,9 +226,10 @@ metrics! {
     RECENT_REPAIRS: Gauge "milena_log_dir_recent_repairs" [path]
         "Repairs of corrupt or missing segments in a log dir in the last 30 days.";
     REPAIRS: Counter "milena_repairs_total" []
-        "Repairs of segments, rebuilds of logs, and tiered segments that were uploaded again.";
+        "Repairs: segments repaired, whole logs copied again from another replica, and tiered segments uploaded again.";
     SCRUB_BYTES: Counter "milena_scrub_read_bytes_total" []
-        "Bytes read by scrubs (integrity checks), repairs and checks of old logs.";
+        "Bytes read by scrubs (integrity checks), by repairs, and by checks of a replica's old log before it is \
+         deleted.";
     UNSOUND_PARTITIONS: Gauge "milena_unsound_partitions" []
         "Partitions that are corrupt on this broker. The leader also counts a partition if another replica or the copy \
          in remote storage is corrupt or has different records.";
@@ -432,8 +433,7 @@ metrics! {
     MIRROR_LAG_SECONDS: Gauge "milena_mirror_lag_seconds" [mirror topic]
         "Largest lag in seconds among the mirrored partitions that this broker leads; absent if any lag is unknown.";
     MIRROR_LATE_RECORDS: Gauge "milena_mirror_late_records" [mirror topic]
-        "Records that were written to the source cluster after the cutover, counted in offsets, for the partitions \
-         that this broker leads.";
+        "Offsets written to the source cluster after the cutover, for the partitions that this broker leads.";
     MIRROR_PARTITION_LAG_RECORDS: Gauge "milena_mirror_partition_lag_records" [mirror topic partition]
         "Lag of one mirrored partition in offsets, with `metrics.partitions=all`; absent if unknown.";
     MIRROR_PARTITION_LAG_SECONDS: Gauge "milena_mirror_partition_lag_seconds" [mirror topic partition]
@@ -482,14 +482,14 @@ metrics! {
     GROUP_MEMBERS: Gauge "kafka_consumergroup_members" [consumergroup]
         "Members of a group.";
     GROUP_OFFSET: Gauge "kafka_consumergroup_current_offset" [consumergroup topic partition]
-        "Committed offset of a group. For a share group, the value is its start offset plus the number of later \
-         records that it has finished processing.";
+        "Committed offset of a group. For a share group: the group's start offset, plus one for each later record that \
+         the group has finished processing.";
     GROUP_LAG: Gauge "kafka_consumergroup_lag" [consumergroup topic partition]
         "Lag of a group in a partition: the high watermark minus the committed offset; absent if unknown.";
     GROUP_LAG_SUM: Gauge "kafka_consumergroup_lag_sum" [consumergroup topic]
         "Lag of a group in a topic; absent if the lag of any partition is unknown.";
     DROPPED_SERIES: Gauge "milena_dropped_series" []
-        "Series that this scrape has left out because of the limit on the number of series for groups.";
+        "Time series of group metrics that this scrape omits, because a node reports at most 100,000 of them.";
 
     // The process.
     BROKER_STATE: Gauge "kafka_server_kafkaserver_brokerstate" []

@@ -151,7 +151,9 @@ impl AzureConfig {
 
     fn base_url<'a>(&'a self, name: &str, default: &'a str) -> Result<&'a str, StoreError> {
         let url = self.variable(name).unwrap_or(default).trim_end_matches('/');
-        plain_url(url).map(|_| url).ok_or_else(|| Failure::Other.because(format_args!("{name} must be a plain URL")))
+        plain_url(url)
+            .map(|_| url)
+            .ok_or_else(|| Failure::Other.because(format_args!("{name} must be an HTTP(S) URL without @, ? or #")))
     }
 
     fn tokens(&self, request: ureq::http::request::Builder, form: Form) -> Result<AzureCredentialProvider, StoreError> {
@@ -373,7 +375,7 @@ mod tests {
             (AzureConfig { may_use_identity: false, ..identity(&[]) }, "there are no credentials"),
             (AzureConfig { may_use_identity: false, ..identity(&[of_pod]) }, "there are no credentials"),
             (identity(&[of_pod, ("AZURE_TENANT_ID", "")]), "needs AZURE_TENANT_ID"),
-            (identity(&[of_pod, ("AZURE_AUTHORITY_HOST", "hidden")]), "plain URL"),
+            (identity(&[of_pod, ("AZURE_AUTHORITY_HOST", "hidden")]), "HTTP(S) URL"),
             (identity(&[of_pod, ("AZURE_AUTHORITY_HOST", "http://hidden.test")]), "must begin with https://"),
             (AzureConfig { endpoint: some("http://hidden.test"), ..identity(&[]) }, "needs an endpoint"),
             (identity(&[("AZURE_CLIENT_CERTIFICATE_PATH", "/hidden")]), "cannot use"),

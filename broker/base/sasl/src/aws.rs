@@ -115,8 +115,8 @@ impl Signer {
             (Key::OfNode(node), Some(_)) => node.current()?,
             (Key::OfNode(_), None) => {
                 return Err(format!(
-                    "the node's own AWS credentials are used only for MSK hosts, and this host is not an Amazon MSK \
-                     host: set {KEY_ID} and {SECRET_KEY}"
+                    "this host is not an Amazon MSK host, and the node's own AWS credentials are used only for MSK: \
+                     set {KEY_ID} and {SECRET_KEY}"
                 ));
             }
         };

@@ -86,5 +86,5 @@ pub(crate) fn confine(settings: Settings<'_>, modules: &mut Modules, grants: &dy
 }
 
 fn unresolved(place: &str, reason: &str) -> ConfigError {
-    ConfigError(format!("cannot replace the reference in {place}: {reason}"))
+    ConfigError(format!("cannot resolve the reference to a secret in {place}: {reason}"))
 }

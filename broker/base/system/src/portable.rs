@@ -61,7 +61,7 @@ pub fn usage() -> Usage {
 
 /// Always fails.
 pub fn processes() -> io::Result<Vec<Pid>> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "that works only on Linux"))
+    Err(io::Error::new(io::ErrorKind::Unsupported, "listing processes works only on Linux"))
 }
 
 /// Always `None`.

@@ -96,7 +96,10 @@ impl Settings {
         check_implementations(keys, jvm)?;
         if role != Role::Listener || settings.client_auth != ClientAuth::None {
             if jvm.is_true("com.sun.net.ssl.checkRevocation") {
-                return Err(unsupported("com.sun.net.ssl.checkRevocation", "revoked certificates would be accepted"));
+                return Err(unsupported(
+                    "com.sun.net.ssl.checkRevocation",
+                    "Milena does not check revocation, so revoked certificates would be accepted",
+                ));
             }
             if settings.truststore.is_none() {
                 settings.truststore = truststore(jvm)?;
@@ -185,7 +188,10 @@ impl Settings {
         }
         let legacy = "jdk.tls.allowLegacyMasterSecret";
         if jvm.get(legacy).is_some() && !jvm.is_true(legacy) && self.versions.contains(&&TLS12) {
-            return Err(unsupported(legacy, "set ssl.enabled.protocols=TLSv1.3 for the same protection"));
+            return Err(unsupported(
+                legacy,
+                "set ssl.enabled.protocols=TLSv1.3, because TLSv1.3 has no legacy master secret",
+            ));
         }
         for prefix in role.prefixes() {
             let schemes = format!("{prefix}SignatureSchemes");

@@ -54,8 +54,8 @@ impl From<rustls::Error> for Error {
                 "the peer does not speak TLS".to_owned()
             }
             rustls::Error::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
-                "the client connects to a host name that is malformed or ends in a label of digits (such as kafka.1), \
-                 which is not supported; put another host name or the IP address in advertised.listeners and \
+                "the client connects to a host name that is malformed or whose last part is a number (such as \
+                 kafka.1), which is not supported; put another host name or the IP address in advertised.listeners and \
                  bootstrap.servers"
                     .to_owned()
             }

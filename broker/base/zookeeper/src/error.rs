@@ -32,7 +32,7 @@ pub enum Error {
     #[error("{0} cannot be read; delete it, or use another chroot in zookeeper.connect")]
     Unreadable(String),
     /// The znodes of a Kafka exceed this many bytes.
-    #[error("Kafka's znodes are larger than {0} bytes")]
+    #[error("the Apache Kafka metadata in ZooKeeper exceeds the limit of {0} bytes")]
     TooLarge(usize),
     /// Neither Milena nor Apache Kafka has registered a broker.
     #[error("no broker is registered in ZooKeeper at {0}; check the chroot, or use --bootstrap-server")]

@@ -120,8 +120,8 @@ impl MeetingPoint {
         self.store.create(&format!("{new_path}/{:x}", self.store.session_id()), &[], Lifetime::Ephemeral).await?;
         if brokers > 1 {
             tracing::info!(
-                "No cluster is registered in ZooKeeper. This node waits up to {patience:?} for the nodes of an \
-                 existing cluster, or until {brokers} new nodes have registered"
+                "No cluster is registered in ZooKeeper. This node waits up to {patience:?} for an existing cluster to \
+                 appear. It stops waiting when {brokers} new nodes have registered"
             );
         }
 
@@ -149,8 +149,8 @@ impl MeetingPoint {
                 let is_listed = self.members().await?.iter().any(|member| member.node_id == id);
                 if is_gone && is_listed {
                     tracing::warn!(
-                        "A cluster is registered in ZooKeeper, but none of its nodes is running. This new node takes \
-                         the id of one of them, and so replaces node {id}"
+                        "A cluster is registered in ZooKeeper, but none of its nodes is running. This new node \
+                         replaces node {id}, and takes its id"
                     );
                 }
                 if is_gone || !is_listed {

@@ -58,8 +58,9 @@ impl Store {
                 let rosters = LocalRosters::of_user();
                 match ports.into_iter().find_map(|port| rosters.open(port).transpose()) {
                     Some(Ok(session)) => return Ok(Self::Local(session)),
-                    Some(Err(error)) => reasons
-                        .push(format!("and the local roster (the file that replaces ZooKeeper) is not used ({error})")),
+                    Some(Err(error)) => reasons.push(format!(
+                        "and the local roster (the file that replaces ZooKeeper) cannot be used ({error})"
+                    )),
                     None => {}
                 }
             }

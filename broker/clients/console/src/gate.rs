@@ -35,7 +35,7 @@ const SMALL_FORM_BYTES_MAX: usize = 256 * 1024;
 const NEXT_BYTES_MAX: usize = 4096;
 const CREDENTIAL_BYTES_MAX: usize = 1024;
 const HOST_ACL: &str = "An ACL for a specific host applies to this user, so the user cannot use the console. Brokers \
-    see the console's address and not the browser's, and the console therefore cannot enforce that ACL.";
+    cannot enforce such an ACL here, because they see the console's address instead of the browser's.";
 
 pub(crate) struct Gate {
     policy: Policy,

@@ -257,14 +257,14 @@ kinds! {
     QUORUM_LOST "quorum-lost" Error {
         title: "The controllers have no working majority",
         consequence: "Topics cannot be changed, and partitions cannot get new leaders. If a broker's followers are \
-            down too, the broker rejects requests for committed offsets and end offsets. This does not apply to Apache \
-            Kafka, or with unconfirmed.leader.reads.enable=true.",
+            down too, the broker rejects requests for committed offsets and end offsets. Apache Kafka brokers, and \
+            brokers with unconfirmed.leader.reads.enable=true, still return these offsets.",
         cure: "Start the controllers that are down. If they are running, check the network between them. If they \
             cannot be started again, follow docs/recovery.md.",
     }
     VOTER_DOWN "voter-down" Warning {
         title: "A controller has lost contact with the quorum leader",
-        consequence: "Until this controller is back, the quorum tolerates one controller failure fewer.",
+        consequence: "Until this controller is back, the quorum can survive fewer controller failures.",
         cure: "Start this controller. If it is running, read its log, and check the network path to its controller \
             port. If it has a new metadata disk and is listed as an observer, run milena metadata-quorum \
             remove-controller and then add-controller.",
@@ -277,8 +277,8 @@ kinds! {
     LISTENER_MISSING "listener-missing" Error {
         title: "A broker does not have the listener that this client uses",
         consequence: "The client cannot reach the partitions and the groups of this broker.",
-        cure: "Add a listener of the same name as on the other brokers to this broker's listeners and \
-            advertised.listeners, and restart the broker.",
+        cure: "Add the missing listener to this broker's listeners and advertised.listeners, and restart the broker. \
+            Use the same listener name as on the other brokers.",
     }
     LOG_DIR_HANGING "log-dir-hanging" Error {
         title: "A broker's disk does not respond",
@@ -305,24 +305,25 @@ kinds! {
         consequence: "Consumers cannot get committed offsets or end offsets from this broker. They can still read from \
             the beginning, or from a given offset.",
         cure: "Start the nodes that are down, or repair the network. Do not restart this broker: it cannot start \
-            without a quorum. With unconfirmed.leader.reads.enable=true, brokers keep returning offsets during the \
-            next outage, as Apache Kafka does. The risk is that an isolated broker returns stale offsets, and \
-            consumers process records twice.",
+            without a quorum. To keep serving offsets in a future outage, as Apache Kafka does, set \
+            unconfirmed.leader.reads.enable=true. An isolated broker may then return stale offsets, and consumers may \
+            process records twice.",
     }
     ELECTION_WAITING "election-waiting" Error {
         title: "Partitions have no leader, because the election waits for an offline replica",
         consequence: "These partitions are unavailable. The offline replica may have acknowledged records that no \
             running replica has.",
         cure: "Start the offline broker with all its disks. If you cannot, run the command below: for every partition \
-            without a leader, it elects the running replica with the best log. Records that only the offline replica \
-            has are then lost. If that replica returns later, it quarantines these records.",
+            without a leader, it elects the most up-to-date running replica. Records that only the offline replica has \
+            are then lost. If that replica returns later, it quarantines these records.",
     }
     LOG_DIR_MISSING "log-dir-missing" Error {
         title: "Partitions have no leader, and their log dir is missing on a broker",
         consequence: "The partitions stay offline until the missing disk returns, because that disk may have the last \
             copy of their records.",
-        cure: "Stop the broker, mount the disk, and start the broker again. Only if the disk is permanently lost, \
-            start all other replicas and run the command below. Records that no running replica has are then lost.",
+        cure: "Stop the broker, mount the disk, and start the broker again. If the disk is permanently lost, start all \
+            other replicas and run the command below. Use it only as a last resort: records that no running replica \
+            has are lost.",
     }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",
@@ -357,7 +358,7 @@ kinds! {
         title: "Topics have only one replica",
         consequence: "A partition is offline while its broker is down. If that broker's disk is lost, the records are \
             lost too.",
-        cure: "Add replicas, unless the records can be produced again.",
+        cure: "Add replicas, unless you can afford to lose the records.",
     }
     TOPICS_IMPOSSIBLE "topics-impossible" Warning {
         title: "The cluster has too few brokers for the default replication factor",
@@ -404,7 +405,8 @@ kinds! {
     }
     DISK_FULL "disk-full" Error {
         title: "A disk is full",
-        consequence: "Producers fail with KAFKA_STORAGE_ERROR, or will soon. Apache Kafka takes the log dir offline.",
+        consequence: "Producers fail with KAFKA_STORAGE_ERROR, or will soon. A broker that runs Apache Kafka also \
+            takes the log dir offline.",
         cure: "Enlarge the disk, or remove files that do not belong to the broker. If topics fill the disk, you can \
             lower their retention, which permanently deletes their oldest records. Never delete segment files.",
     }
@@ -429,8 +431,8 @@ kinds! {
         title: "A transaction is hanging: it is open in a partition, but no coordinator knows it",
         consequence: "Consumers with isolation.level=read_committed cannot read past the transaction's first offset. \
             Log compaction also stops at that offset.",
-        cure: "First run the doctor as a user with Describe on all transactional ids, because a transaction that the \
-            user may not describe also looks hanging. If the finding remains, abort the transaction.",
+        cure: "Run the doctor again as a user with Describe on all transactional ids. Without that permission, a \
+            healthy transaction can appear to be hanging. If the doctor still reports the transaction, abort it.",
     }
     OFFSETS_DELETED "offsets-deleted" Warning {
         title: "Records were deleted before a group had read them",
@@ -490,9 +492,9 @@ kinds! {
     STORE_BUCKET_MISSING "store-bucket-missing" Error {
         title: "The bucket or directory for remote storage is missing, or is the wrong one",
         consequence: "Records in remote storage cannot be read, and new segments fill the local disks.",
-        cure: "Mount the directory, or correct the bucket, container or directory in rsm.config.* and restart the \
-            broker. If nothing has been uploaded yet, create the bucket. If the location is right and only the marker \
-            object named above is missing, create that object with any content.",
+        cure: "If remote storage is a directory, check that it is mounted. If the location in rsm.config.* is wrong, \
+            correct it and restart the broker. If nothing has been uploaded yet, create the bucket. If the location is \
+            right and only the marker object named above is missing, create that object with any content.",
     }
     STORE_UNREACHABLE "store-unreachable" Error {
         title: "Remote storage does not respond",
@@ -509,21 +511,21 @@ kinds! {
     STORE_REMOVAL_PAUSED "store-removal-paused" Warning {
         title: "Deletion from remote storage is paused, because the cluster metadata was recovered",
         consequence: "Remote storage keeps growing, because expired and deleted records stay there.",
-        cure: "Check that every tiered topic has its records, and that no other cluster with this cluster id uses the \
+        cure: "Check that no tiered topic is missing records, and that no other cluster with this cluster id uses the \
             same remote storage. Then resume deletion with the command below.",
     }
     DEAD_LETTER_TOPIC_MISSING "dead-letter-topic-missing" Error {
         title: "The dead-letter topic of a share group does not exist",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. The group can read only share.partition.max.record.locks offsets past such a record; then delivery \
-            from that partition stops.",
+            topic. Delivery from the partition stops when the group is share.partition.max.record.locks offsets past \
+            such a record.",
         cure: "Create the topic, or correct errors.deadletterqueue.topic.name of the group. The broker keeps retrying.",
     }
     DEAD_LETTER_TOPIC_FORBIDDEN "dead-letter-topic-forbidden" Error {
         title: "A share group is not allowed to write to its dead-letter topic",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. The group can read only share.partition.max.record.locks offsets past such a record; then delivery \
-            from that partition stops.",
+            topic. Delivery from the partition stops when the group is share.partition.max.record.locks offsets past \
+            such a record.",
         cure: "Check that the group is configured with the right topic. The topic's name must begin with \
             errors.deadletterqueue.topic.name.prefix, the topic needs errors.deadletterqueue.group.enable=true, and \
             the brokers' principal needs Write on the topic.",
@@ -531,8 +533,8 @@ kinds! {
     DEAD_LETTER_TOPIC_UNWRITABLE "dead-letter-topic-unwritable" Error {
         title: "Writes to the dead-letter topic of a share group fail",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. The group can read only share.partition.max.record.locks offsets past such a record; then delivery \
-            from that partition stops.",
+            topic. Delivery from the partition stops when the group is share.partition.max.record.locks offsets past \
+            such a record.",
         cure: "Correct the error shown above: start the topic's brokers, free disk space on them, or raise the topic's \
             max.message.bytes. A compacted topic rejects records without a key. The broker keeps retrying.",
     }

@@ -111,7 +111,7 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
     if setup.file_of_bitnami().is_some() {
         if setup.variable(CLIENTS.0).or(setup.variable(CLIENTS.1)).is_some() {
             setup.extras.warnings.push(format!(
-                "{} has no effect when a server.properties file is used, as in bitnami's image",
+                "{} has no effect when a server.properties file is used. Bitnami's image ignores it too",
                 CLIENTS.0
             ));
         }

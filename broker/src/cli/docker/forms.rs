@@ -128,8 +128,8 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
             }
             let (name, other) = (with(name, value), with(other, others));
             return Err(format!(
-                "{name} and {other} set {key} to different values, and Kafka images differ in which one they use. \
-                 Remove one of the variables"
+                "{name} and {other} set {key} to different values, and Kafka images disagree on which variable takes \
+                 precedence. Remove one of the variables"
             ));
         }
 

@@ -87,7 +87,7 @@ impl User {
             let path = path.display();
             return Err(if owner == id {
                 format!(
-                    "{shown} contains data of Apache Kafka, and user {id} cannot write to {path}. Run chown {id} on it"
+                    "{shown} contains data of Apache Kafka, and user {id} cannot write to {path}. Run chown {id} {path}"
                 )
             } else {
                 format!(
@@ -99,7 +99,7 @@ impl User {
         Ok((owner != id && owner != 0).then(|| {
             format!(
                 "{shown} contains data of user {owner}, and new files will belong to user {id}. If you later roll back \
-                 to Apache Kafka (milena storage release), it may be unable to write to those files. To avoid that, \
+                 to Apache Kafka (milena storage release), Kafka may be unable to write to those files. To avoid that, \
                  set {remedy}"
             )
         }))

@@ -83,7 +83,7 @@ fn may_stop(pod: &Pod, pods: &[Pod], clusters: &[Cluster]) -> Result<(), String>
     };
     pods.iter()
         .find(is_in_doubt)
-        .map_or(Ok(()), |other| Err(format!("{} still counts as in sync, although it is not serving", other.name)))
+        .map_or(Ok(()), |other| Err(format!("{} is not serving clients, but still counts as in sync", other.name)))
 }
 
 #[cfg(test)]

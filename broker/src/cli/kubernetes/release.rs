@@ -104,7 +104,7 @@ pub(super) fn all_sets(api: &Api) -> Result<Vec<Value>, String> {
 fn list(api: &Api, (group, kind): (&str, &str), labels: &str) -> Result<Vec<Value>, String> {
     let path = format!("{group}/namespaces/{}/{kind}?labelSelector={}", api.namespace(), percent::encode(labels));
     let list = api.get(&path).map_err(|error| format!("cannot list the {kind}: {error}"))?;
-    list["items"].as_array().cloned().ok_or_else(|| format!("the list of {kind} has no items"))
+    list["items"].as_array().cloned().ok_or_else(|| format!("cannot list the {kind}: the response has no items field"))
 }
 
 /// `object` is null for a missing pod. `revision` is the one that the pod should have, if it should exist.

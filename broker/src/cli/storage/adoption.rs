@@ -29,7 +29,7 @@ pub(in crate::cli) struct Arguments {
 pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
     if !arguments.dry_run {
         return Err(
-            "This command only runs a check, and needs --dry-run. Milena adopts the directories at startup.".to_owned()
+            "This command only runs a check, and needs --dry-run. Milena migrates the data when it starts.".to_owned()
         );
     }
     run(arguments, async |Loaded { config, warnings, .. }| {

@@ -82,8 +82,8 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
             say(&format!("{:>14} bytes  {}", found.bytes, found.path.display()));
             if let Some(offset) = found.own_from {
                 say(&format!(
-                    "{:22}An export starts at offset {offset}, because the earlier records were mirrored to the other \
-                     cluster.",
+                    "{:22}An export starts at offset {offset}, because the mirror's source cluster already has the \
+                     earlier records.",
                     ""
                 ));
             }

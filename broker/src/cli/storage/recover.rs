@@ -123,7 +123,7 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
 fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -> Vec<String> {
     let beginning = if gone.is_empty() {
         format!(
-            "Node {id} creates a new quorum, and no voter is declared lost. A new quorum without lost voters is needed \
+            "Node {id} creates a new quorum, and no voter is declared lost. If no voter is lost, you need this command \
              only after a restore from a backup."
         )
     } else {

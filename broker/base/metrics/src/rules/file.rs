@@ -17,7 +17,7 @@ impl Rules {
             YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
         let file = documents.first().unwrap_or(&Yaml::Null);
         if file.as_hash().is_none() && !file.is_null() {
-            return Err("expected keys with values".to_owned());
+            return Err("expected a YAML mapping of keys to values".to_owned());
         }
         if let Some(key) = ["authentication", "ssl"].iter().find(|key| !file["httpServer"][**key].is_badvalue()) {
             return Err(format!("httpServer.{key} is not supported"));

@@ -67,7 +67,11 @@ impl Rules {
                 }
             };
             match name {
-                Some(name) if name.contains(['/', '@']) => return Err(format!("Non-simple name {name} after a rule")),
+                Some(name) if name.contains(['/', '@']) => {
+                    return Err(format!(
+                        "A principal mapping rule returns the non-simple name {name}, which contains / or @"
+                    ));
+                }
                 Some(name) => return Ok(name),
                 None => {}
             }

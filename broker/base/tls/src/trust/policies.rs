@@ -62,7 +62,7 @@ impl<'c> Policies<'c> {
             let ParsedExtension::CertificatePolicies(policies) = extension.parsed_extension() else { continue };
             for policy in policies {
                 let is_plain = !extension.critical || policy.policy_qualifiers.is_none() || expected.is_empty();
-                require(is_plain, "has critical certificatePolicies with qualifiers")?;
+                require(is_plain, "has critical certificatePolicies with qualifiers, which is not supported")?;
                 match policy.policy_id.as_bytes() {
                     ANY_POLICY if takes_any_policy => self.expected.extend(&expected),
                     id if id != ANY_POLICY && (expected.contains(id) || expected.contains(ANY_POLICY)) => {

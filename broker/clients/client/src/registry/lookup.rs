@@ -36,7 +36,7 @@ impl Lookup {
             SchemaId::Guid(guid) => get(&format!("/schemas/guids/{}", uuid::Uuid::from_bytes(guid)))?,
             SchemaId::Id(id) => {
                 if self.is_doubtful && !self.may_use(&get(&format!("/schemas/ids/{id}/subjects?deleted=true"))?) {
-                    return Err(RegistryError::unknown_schema("the schema belongs to other topics"));
+                    return Err(RegistryError::unknown_schema("the schema is registered only for other topics"));
                 }
                 // Some registries find a schema only in the named subject.
                 match get(&format!("/schemas/ids/{id}?subject={}", escaped(&self.subject))) {

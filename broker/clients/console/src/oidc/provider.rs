@@ -53,7 +53,10 @@ impl Provider {
         }
 
         let optional = |name: &str| document[name].as_str().filter(|url| is_private(url)).map(str::to_owned);
-        let required = |name| optional(name).ok_or_else(|| Failure::refused(format!("{url} has no {name} with https")));
+        let required = |name| {
+            optional(name)
+                .ok_or_else(|| Failure::refused(format!("{name} in {url} is missing, or is not an https URL")))
+        };
         let methods = document["token_endpoint_auth_methods_supported"].as_array();
         Ok(Self {
             oidc: oidc.clone(),

@@ -175,13 +175,13 @@ async fn reveal(visit: &Visit<'_>, workers: &Connect, connector: &Connector) -> 
     let (layout, id) =
         layout.ok().zip(id.ok()).ok_or("The console could not determine which Kafka cluster the worker uses.")?;
     if id.is_empty() || layout.cluster_id != id {
-        return Err("The worker does not report that it uses this Kafka cluster, so it may belong to another cluster.");
+        return Err("The Kafka Connect worker reports a different Kafka cluster id, or none.");
     }
     let statuses = [&connector.status].into_iter().chain(connector.tasks.values());
     if !is_distributed(visit, &statuses.map(|it| format!("://{}/", it.worker)).collect::<Vec<_>>()).await {
         return Err(
-            "The worker may be standalone: the console did not find it in any stable Connect group that you are \
-             authorized to describe.",
+            "The console cannot confirm that the worker runs in distributed mode. The worker is in no stable Connect \
+             group that you are authorized to describe.",
         );
     }
     workers.reveal(connector).await

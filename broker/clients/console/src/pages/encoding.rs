@@ -126,7 +126,7 @@ impl Choice {
         let version = form.number(version.0, version.1, 1..=i32::MAX.into(), "");
         form.hint("Leave empty for the latest version.");
         let message = Some(form.line(message.0, message.1, "").trim().to_owned()).filter(|name| !name.is_empty());
-        form.hint("Protobuf only. Leave empty for the first message.");
+        form.hint("Protobuf only. Leave empty for the first message type in the schema.");
         (!subject.is_empty()).then_some(Self { subject, version, message })
     }
 

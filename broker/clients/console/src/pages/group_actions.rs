@@ -81,7 +81,11 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     let partitions = wanted.partitions(kind, &layout, known);
     form.require("index", wanted.index.is_none() || !partitions.is_empty(), "The group does not read this partition.");
     let can_shift = wanted.target != Target::Shift || partitions.iter().all(|it| committed.contains_key(it));
-    form.require("target", can_shift, "A partition has no offset to shift. Choose a single partition.");
+    form.require(
+        "target",
+        can_shift,
+        "Some partitions have no committed offset to shift. Choose a partition that has one.",
+    );
 
     // The user confirms the offsets of the preview, even if the logs have grown since.
     let mut plan = Box::pin(wanted.plan(pool, &layout, &partitions, &committed)).await;

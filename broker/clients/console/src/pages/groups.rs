@@ -76,7 +76,7 @@ pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Mark
     let table = view::table(&["Group", "State", "Protocol", "Topics", ">Members", ">Lag"], rows, none);
     Ok(html! {
         (view::filter(visit, "Filter groups", view::select(visit, "sort", &[("", "By name"), ("lag", "By lag")])))
-        @if unanswered > 0 { p.notice.warn { "This list may be wrong about " (counted(unanswered, "group")) ", which could not be read." } }
+        @if unanswered > 0 { p.notice.warn { "The console could not read " (counted(unanswered, "group")) ", so this list may be inaccurate." } }
         @for (broker, error) in &listing.failures {
             p.notice.warn { "The groups of node " (broker) " are missing: " (Lines(&error.message)) }
         }

@@ -175,7 +175,7 @@ fn group_table(groups: &[&Group]) -> Markup {
             td.number { (span(group.age_ms as f64)) " ago" }
         } }
     };
-    html! { (view::table(&["Group", "Offsets", ">Read at the source"], rows, Markup::default())) (more) }
+    html! { (view::table(&["Group", "Offsets", ">Last read from the source"], rows, Markup::default())) (more) }
 }
 
 #[cfg(test)]

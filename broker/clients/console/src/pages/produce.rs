@@ -93,8 +93,8 @@ pub(super) async fn again(visit: &Visit<'_>) -> Outcome {
     let target = form.required("target", "To topic", name);
     let partition = form.number("to_partition", "To partition", 0..=i32::MAX.into(), "").map(|index| index as i32);
     form.hint(
-        "If you leave this empty, the record keeps its partition within the same topic. In another topic, the \
-         partition is chosen by key, as in the Java producer.",
+        "Leave empty to use the record's original partition. If you send the record to another topic, the partition is \
+         chosen by key, as in the Java producer.",
     );
     // Other clients hash keys in other ways.
     let partition = partition.or_else(|| visit.text("partition").parse().ok().filter(|_| target == name));

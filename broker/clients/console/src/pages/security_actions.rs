@@ -29,7 +29,7 @@ const ENTITY_KINDS: [(&str, &str, &str); 3] =
 pub(super) async fn set_user(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, "Set the password of a user", USERS);
     let user = form.required("user", "User", "");
-    form.hint("A new name creates the user.");
+    form.hint("If the user does not exist, it is created.");
     let password = form.password("password", "Password");
     let mechanisms = [ScramMechanism::Sha512, ScramMechanism::Sha256];
     let mechanism = pick(&mut form, "mechanism", "Mechanism", &mechanisms, ScramMechanism::name);

@@ -42,7 +42,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
 
     let (shown, pager) = view::paged(visit, &names);
     let rows = html! { @for name in shown { tr { td.wrap { (subject_link(name, "")) } } } };
-    let none = view::empty("No subjects", "You see a subject if you may describe its topic.");
+    let none = view::empty("No subjects", "You see only the subjects of topics that you are authorized to describe.");
     visit.rights.learn_any_topic(visit.pool()).await;
     let content = html! {
         (heading(None, TITLE, action(visit, "primary", "Register schema", "./register-schema")))
@@ -68,7 +68,7 @@ async fn uses(visit: &Visit<'_>, id: i32) -> Outcome {
             tr { td.wrap { (subject_link(name, &version.to_string())) } td.number { (version) } }
         }
     };
-    let none = view::empty("No subject that you may describe uses this schema", "Its versions may have been deleted.");
+    let none = view::empty("No subject that is visible to you uses this schema", "Its versions may have been deleted.");
     let title = format!("Schema {id}");
     let content = html! {
         (heading(Some(("./subjects", TITLE)), &title, html! {}))

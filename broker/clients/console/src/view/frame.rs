@@ -159,7 +159,7 @@ pub(crate) fn signed_out(url: &str) -> Markup {
 }
 
 pub(crate) fn token_needed() -> Markup {
-    let advice = super::empty("This console needs its token", "Open the link that milena console has printed.");
+    let advice = super::empty("This console needs an access token", "Open the link that milena console has printed.");
     document("Token needed", "entrance", super::card("", advice))
 }
 

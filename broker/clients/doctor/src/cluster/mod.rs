@@ -78,7 +78,9 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
     }
 
     let fenced = within(SHORT, client.describe_cluster(true)).await.map(|answer| layout.note_fenced(&answer));
-    let gaps = fenced.err().map(|error| format!("cannot list fenced brokers that have no replicas: {error}"));
+    let gaps = fenced.err().map(|error| {
+        format!("cannot list fenced brokers, so a fenced broker without replicas is not reported: {error}")
+    });
     report.add("brokers", partitions::judge_brokers(&layout), gaps.into_iter().collect());
 
     report.add_outcome("quorum", quorum::examine(client, &layout).await);

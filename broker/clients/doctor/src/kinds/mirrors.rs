@@ -42,15 +42,15 @@ kinds! {
         title: "A cutover has started, but has not finished",
         consequence: "Producers to these topics get a retriable error, and fail after their delivery.timeout.ms.",
         cure: "If milena cluster-mirrors --stop is not running, run it again: it prints what the cutover is waiting \
-            for. --resume cancels the cutover, unless the topic is shown above as \"STOPPING and ending\", which is \
+            for. To cancel the cutover, use --resume. If the topic is shown above as \"STOPPING and ending\", it is \
             too late to cancel.",
     }
     MIRROR_PAUSED "mirror-paused" Note {
         title: "Mirroring of a topic is paused",
         consequence: "The mirrored topic falls behind its source. Mirroring fails if retention at the source deletes \
             records that are not copied yet.",
-        cure: "Resume mirroring. Note that records that the source has deleted are then deleted in this cluster too. \
-            To keep such records instead, run milena cluster-mirrors with --stop --force.",
+        cure: "Resume mirroring. The mirror then deletes any records that the source cluster has deleted. To keep \
+            those records, do not resume: run milena cluster-mirrors with --stop --force.",
     }
     MIRROR_NOT_SEEN "mirror-not-seen" Note {
         title: "A mirror could not compare some group offsets, configs or ACLs with the source cluster",

@@ -9,14 +9,14 @@ kinds! {
         cure: "Correct the cause shown above. The registry keeps retrying.",
     }
     REGISTRY_TOPIC_UNFIT "registry-topic-unfit" Error {
-        title: "The topic of the schema registry is not safe for storing schemas, and can lose them",
+        title: "The topic of the schema registry can lose schemas",
         consequence: "The registry serves only reads. Records cannot be decoded once their schema is lost.",
         cure: "Correct the topic as described above.",
     }
     REGISTRY_LOST_IDS "registry-lost-ids" Error {
         title: "The topic of the schema registry has lost its oldest records",
-        consequence: "The registry assigns no new schema ids, because a new id could repeat a lost id that existing \
-            records still use. A broker that has not restarted since the loss still serves the lost schemas.",
+        consequence: "The registry assigns no new schema ids, to avoid reusing the id of a lost schema. A broker that \
+            has not restarted since the loss still serves the lost schemas.",
         cure: "If a broker still serves the lost schemas, copy them to a spare registry with milena schemas \
             --copy-from before that broker restarts, and copy them back afterwards. Then send POST /ids/skip, so that \
             the registry assigns new ids again. See docs/schemas-access.md.",
@@ -25,7 +25,7 @@ kinds! {
         title: "The topic of the schema registry assigns the same id to different schemas",
         consequence: "Consumers may decode records with the wrong schema.",
         cure: "Stop all other clients that write to the topic. Read the topic with milena console-consumer to find the \
-            id, and register the affected schemas again.",
+            duplicate id, and register the affected schemas again.",
     }
     REGISTRY_SHARED_GUIDS "registry-shared-guids" Warning {
         title: "The schema registry has two different schemas with the same GUID",
@@ -60,7 +60,7 @@ kinds! {
     REGISTRY_READ_ONLY "registry-read-only" Note {
         title: "A mirror or another registry writes to the topic of the schema registry",
         consequence: "The schema registry that is built into the brokers is read-only.",
-        cure: "When the brokers' own schema registry should accept changes, stop the mirror or the other registry that \
-            writes to its topic.",
+        cure: "To make the built-in schema registry writable, stop the mirror or the other registry that writes to its \
+            topic.",
     }
 }

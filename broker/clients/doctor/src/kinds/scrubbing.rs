@@ -16,9 +16,9 @@ kinds! {
         consequence: "The affected records have fewer intact copies, or none. A replica goes offline when a read \
             reaches the corrupt data.",
         cure: "Correct the cause shown above: start the other replicas, or free disk space. The repair then runs \
-            automatically. If no replica is intact, stop the broker and run milena repair. (If the topic is compacted, \
-            or its oldest segments are lost, run milena verify with --prefer instead.) If objects are lost from remote \
-            storage, restore them there.",
+            automatically. Restore any objects that are missing from remote storage. If no replica is intact, see \
+            docs/scrubbing.md: use milena verify with --prefer for a compacted topic or if the oldest segments are \
+            lost; otherwise stop the broker and run milena repair.",
     }
     DISK_NEEDS_REPAIRS "disk-needs-repairs" Warning {
         title: "A disk keeps corrupting records",
@@ -27,16 +27,15 @@ kinds! {
         cure: "Check the disk, the disk controller and the machine's memory, and replace the faulty part.",
     }
     OLD_LOG_KEPT "old-log-kept" Warning {
-        title: "A broker has quarantined its old log of a partition, after a reassignment or after copying the \
-            partition again from another replica",
+        title: "A broker has quarantined the old log of a replica that was reassigned or replaced with a fresh copy",
         consequence: "The old log uses disk space, and may have the last copy of some records.",
         cure: "Run milena verify on the partition. On the broker shown above, run milena storage aside to inspect the \
             records of the old log. Then export or remove the old log.",
     }
     OLD_LOG_UNVERIFIED "old-log-unverified" Note {
         title: "A broker cannot yet delete its old log of a partition that was reassigned",
-        consequence: "The old log uses disk space until an in-sync replica confirms that it has the same records. The \
-            broker keeps retrying.",
+        consequence: "The old log uses disk space until the broker has verified that an in-sync replica has the same \
+            records. The broker keeps retrying.",
         cure: "Correct the cause shown above. The broker retries immediately when the partition's leader or ISR \
             changes.",
     }

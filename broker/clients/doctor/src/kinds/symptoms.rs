@@ -54,8 +54,7 @@ kinds! {
         title: "The retention.bytes of a topic allows more data than fits on the disk",
         consequence: "retention.bytes limits each partition, not the whole topic. Together, the topic's partitions can \
             fill this disk.",
-        cure: "Divide the disk space that the topic may use by the number of its replicas on the disk, and set \
-            retention.bytes below the result.",
+        cure: "Lower retention.bytes, so that all of the topic's partitions on this disk fit on it together.",
     }
     TIMESTAMP_IN_FUTURE "timestamp-in-future" Warning {
         title: "A record has a timestamp in the future",
