@@ -119,7 +119,7 @@ fn without_a_quorum_a_leader_answers_as_long_as_its_replicas_do() {
     });
     assert_eq!(cluster.committed_offset(), Err(ResponseError::NotCoordinator));
     assert_eq!(cluster.listed_offset(EARLIEST), Ok(0));
-    cluster.until_printed(1, "With unconfirmed.leader.reads.enable=true");
+    cluster.until_printed(1, "set unconfirmed.leader.reads.enable=true");
 }
 
 #[test]

@@ -92,7 +92,8 @@ fn a_metadata_disk_whose_place_another_has_taken_names_its_cure() {
     assert_eq!(cluster.until_ended(3), Some(1));
     let log = cluster.log(3);
     assert!(
-        log.contains("Another disk has replaced") && log.lines().last().unwrap().contains("recover --join"),
+        log.contains("has recorded a different disk for this node")
+            && log.lines().last().unwrap().contains("recover --join"),
         "{log}"
     );
 
@@ -178,8 +179,8 @@ fn a_partition_waits_for_the_disks_of_its_last_in_sync_replicas() {
             swap(disk);
         }
         cluster.start_all();
-        let warning = cluster.until_printed(1, "were stored in a log dir that this broker cannot find");
-        assert!(warning.contains("t-0") && warning.contains("--election-type unclean"), "{warning}");
+        let warning = cluster.until_printed(1, "t-0, were stored in a log dir that this broker cannot find");
+        assert!(warning.contains("--election-type unclean"), "{warning}");
         assert_eq!(cluster.partition().unwrap().leader_id, -1);
 
         // After the kills, the broker that registers first may still see a leader and begin an empty log. Its old disk is then

@@ -125,5 +125,8 @@ fn a_mirror_logs_in_with_the_token_of_a_provider() {
 #[test]
 fn a_redirect_is_named_and_not_followed() {
     let port = provider(&store("keystore", "broker.pem"), "301 Moved\r\nLocation: /new/keys?key=top-secret");
-    fails(fetch(port, &store("truststore", "ca.pem")), "it redirects to /new/keys (301 Moved Permanently)");
+    fails(
+        fetch(port, &store("truststore", "ca.pem")),
+        "the identity provider redirects to /new/keys (301 Moved Permanently)",
+    );
 }

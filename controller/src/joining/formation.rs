@@ -160,7 +160,7 @@ mod tests {
     fn the_log_names_the_awaited_nodes_and_has_no_empty_list() {
         let heard = BTreeMap::from([(2, Standing::New), (3, Standing::Starting)]);
         assert_eq!(awaited(&[], &heard), "still starting: 3");
-        assert_eq!(awaited(&["4 (refused)".to_owned()], &heard), "not reached: 4 (refused); still starting: 3");
+        assert_eq!(awaited(&["4 (refused)".to_owned()], &heard), "unreachable: 4 (refused); still starting: 3");
         assert_eq!(awaited(&[], &BTreeMap::from([(2, Standing::New)])), "none of them has the metadata log");
     }
 

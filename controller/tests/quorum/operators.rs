@@ -115,7 +115,7 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
     // Together the old disks are a cluster again, but another one.
     let old = nodes.start_each(&[2, 3], &[1, 2, 3]).await;
     create_topic(&old[0], "elsewhere").await;
-    wait_for(|| old[0].refusal().is_some_and(|reason| reason.contains("recovered"))).await;
+    wait_for(|| old[0].refusal().is_some_and(|reason| reason.contains("has separated one of the nodes"))).await;
     end(survivor).await;
     let beside_them = try_to_start_on(&nodes.disks[0], 1, nodes.config(1)).await.map(drop);
     assert!(beside_them.unwrap_err().to_string().contains("formed without this node"));

@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(plan(&export(&several, false), &[]).as_ref(), Ok(&several));
         let expected = [
             "WARN The file contains the group \"=1+1\": a spreadsheet would run the name as a formula",
-            "WARN The file contains the group \"g\\nh\": Kafka's own tool cannot read a line break",
+            "WARN The file contains the group \"g\\nh\": Kafka's own tool cannot read a line break in a group name",
         ];
         assert_eq!(warnings(&several).collect::<Vec<_>>(), expected);
     }

@@ -163,7 +163,7 @@ fn of_wurstmeister(setup: &Setup) -> Result<Vec<Formatted>, String> {
         entries => entries.and_then(Iterator::collect),
     };
     let entries: Vec<fs::DirEntry> = entries.map_err(|error| {
-        format!("Cannot look for data in /kafka: {error}. Run the container as the owner of that volume")
+        format!("Cannot access /kafka to look for data: {error}. Run the container as the owner of that volume")
     })?;
     let names: BTreeSet<String> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     let dirs = names.iter().filter(|name| name.starts_with("kafka-logs-")).map(|name| format!("/kafka/{name}"));

@@ -103,7 +103,7 @@ fn a_connector_whose_task_has_failed_counts_as_failed() {
     assert_eq!(worker.count("POST /connectors/first/restart?includeTasks=true&onlyFailed=false"), 1);
 
     let page = http.get("connector?name=second");
-    page.expect(200, "does not report that it uses this Kafka cluster");
+    page.expect(200, "reports a different Kafka cluster id, or none");
     assert!(!page.body.contains("orders"));
 }
 

@@ -140,7 +140,9 @@ fn connectors_are_shown_without_secrets_and_steered_only_with_rights() {
 
     let page = admin.get("connector?name=broken&all=1");
     page.expect(200, "NoSuchFileException: ‹file›");
-    assert!(!page.body.contains(SECRET) && page.body.contains("may be standalone"));
+    assert!(
+        !page.body.contains(SECRET) && page.body.contains("cannot confirm that the worker runs in distributed mode")
+    );
 
     nobody.get("connectors").expect(403, "DescribeConfigs on the cluster");
     nobody.get("connector?name=broken").expect(403, "DescribeConfigs on the cluster");

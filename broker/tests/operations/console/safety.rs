@@ -256,7 +256,7 @@ fn the_command_guards_its_own_credentials_with_a_token() {
     let console = run("--listener http://127.0.0.1:0").unwrap();
     let http = Http::to(&console);
     for target in ["", "?token=", "?token=guess", "topics"] {
-        http.get(target).expect(401, "needs its token");
+        http.get(target).expect(401, "needs an access token");
     }
     let holder = http.after(&http.get(console.url().rsplit('/').next().unwrap()));
     holder.act("create-topic", &[("topic", "t")]).expect(303, "");

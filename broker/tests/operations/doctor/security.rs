@@ -93,7 +93,7 @@ fn each_failure_of_sasl_is_named_by_both_sides() {
     let librdkafka = "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=shop\nsasl.password=right";
     assert_eq!(doctor(&secure, librdkafka).exit_code(), 0);
     check(&secure, &plain("mistyped"), "sasl-refused", "Invalid username or password");
-    check(&secure, "", "sasl-required", "offers PLAIN");
+    check(&secure, "", "sasl-required", "offers SASL with PLAIN");
     check(&secure, &login("SCRAM-SHA-256", "scram.ScramLoginModule", "right"), "sasl-wrong-mechanism", "[PLAIN]");
     check(&nodes.address(1), &plain("right"), "sasl-not-offered", &nodes.address(1));
 

@@ -204,6 +204,10 @@ fn retention_that_cannot_free_the_disk_is_found() {
     produce(&nodes, "ahead", None, 0);
     produce(&nodes, "ahead", None, -600);
     let diagnosis = until_findings(&words, &["retention-exceeds-disk", "timestamp-in-future"]);
-    assert_evidence(&diagnosis, "retention-exceeds-disk", "topic large may keep 1048576.0 GiB in each of 4 replicas");
+    assert_evidence(
+        &diagnosis,
+        "retention-exceeds-disk",
+        "topic large has a retention.bytes of 1048576.0 GiB per partition, and 4 replicas",
+    );
     assert_evidence(&diagnosis, "timestamp-in-future", "offset 1 of ahead-0");
 }

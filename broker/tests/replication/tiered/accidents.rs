@@ -156,7 +156,9 @@ fn metadata_that_is_older_than_the_logs_keeps_what_they_have_given_up() {
     }
     cluster.copy_folders("backup-ID", "node-ID");
     // The leader looks at the store while its log still ends below it.
-    until("the tier is found", || (1..=3).any(|id| cluster.log(id).contains("has a newer state of t-0")).then_some(()));
+    until("the tier is found", || {
+        (1..=3).any(|id| cluster.log(id).contains("of t-0 in remote storage is newer")).then_some(())
+    });
     cluster.tier(&["f"]);
     cluster.expect(0, &["a", "b", "c", "f"]);
 }

@@ -120,7 +120,7 @@ fn a_missing_replica_never_leads_silently() {
 fn partitions_beside_unused_metadata_are_refused() {
     let unused = support::adopt(MetadataImage::empty()).unwrap();
     Node::stopped().adopts(&unused, &[], &[]);
-    Node::stopped().with_log("/a/t-0", TOPIC_ID, 5).adopts(&unused, &["never used"], &[]);
+    Node::stopped().with_log("/a/t-0", TOPIC_ID, 5).adopts(&unused, &["lists no topics and no brokers"], &[]);
 }
 
 #[test]

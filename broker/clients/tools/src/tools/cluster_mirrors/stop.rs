@@ -394,7 +394,7 @@ mod tests {
         let old = Progress { end: 5, source_end: Some(5), ..Progress::default() };
         let lines = last_lag(&topics([Some(Progress { lag_records: Some(0), ..old.clone() }), Some(old), None]));
         assert_eq!((&*lines[0], &*lines[2]), ("0 records in 1 partition", "t-2: unknown"));
-        assert!(lines[1].starts_with("t-1: 0 records") && lines[1].ends_with("is unknown"), "{lines:?}");
+        assert!(lines[1].starts_with("t-1: 0 records") && lines[1].ends_with("may have more records now"), "{lines:?}");
     }
 
     #[test]

@@ -298,7 +298,7 @@ fn a_mirror_gets_only_what_the_node_grants() {
         (PLAIN.replace("'pencil'", "'a'pencil"), Some("Value not specified")),
         (format!("sasl.mechanism=${{dir:{STORES}/table:parts.pem}}"), Some("cannot be a config provider reference")),
         ("bootstrap.servers=ann:pencil@127.0.0.1".to_owned(), Some("only host:port")),
-        ("mirror.of.a.later.release=1".to_owned(), Some("no such key")),
+        ("mirror.of.a.later.release=1".to_owned(), Some("unknown mirror config")),
         (IAM.to_owned(), Some("mirror.aws.node.credentials.enable=true")),
     ] {
         let found = keys(&node, &format!("bootstrap.servers=127.0.0.1:1 | {lines}")).read().err();
