@@ -53,8 +53,8 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] MetadataLogError),
     /// The directory holds the metadata of an Apache Kafka.
-    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted (migrated with \"milena \
-        storage adopt\"); it was left untouched", dir.display())]
+    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted (migrated to Milena); \
+        it was left untouched", dir.display())]
     KafkaMetadata {
         /// The metadata log dir.
         dir: std::path::PathBuf,

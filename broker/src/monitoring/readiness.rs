@@ -67,8 +67,7 @@ pub(super) async fn is_in_sync(node: &Node) -> Result<(), String> {
     let brokers: Vec<(i32, bool)> = image.brokers.iter().map(|broker| (broker.id, broker.fenced)).collect();
     match lacking.get(&node.id) {
         Some(count) if !is_last_ready(node.id, &brokers, &lacking) => Err(format!(
-            "{count} partitions do not have this node in their ISR yet, and would fall below min.insync.replicas if \
-             another replica stopped"
+            "{count} partitions do not have this node in their ISR yet, and are at or below min.insync.replicas"
         )),
         _ => Ok(()),
     }

@@ -163,7 +163,7 @@ impl Situation<'_> {
             (Some(Heard::Kafka { .. }), Direction::Adoption) | (Some(Heard::Milena { .. }), Direction::Release)
                 if self.gone.contains(&id) =>
             {
-                Some("it is listed as gone (--gone), but is still running".to_owned())
+                Some("it is listed as gone (adoption.gone.nodes or --gone), but is still running".to_owned())
             }
             _ if self.gone.contains(&id) => None,
             (Some(Heard::Note(note)), direction) if note.direction == direction => None,

@@ -129,7 +129,8 @@ impl Shared {
             let result = write_batch(&mut segments, batch.make_contiguous());
             if let Err(error) = &result {
                 tracing::error!(
-                    "Metadata log failed: {error}. Free disk space or replace the disk, and restart this node"
+                    "Metadata log failed: {error}. If the disk is full, free space and restart this node. Otherwise keep \
+                     the disk, and see docs/recovery.md#a-failed-disk"
                 );
             }
             for request in batch {

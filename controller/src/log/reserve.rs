@@ -58,8 +58,8 @@ impl Reserve {
         if let Err(error) = &filled {
             if !self.room.is_short() {
                 tracing::warn!(
-                    "Cannot reserve disk space for the metadata log in {}. New topics are rejected until space is \
-                     freed: {error}",
+                    "Cannot reserve disk space for the metadata log in {}. New topics, partitions and producer ids \
+                     are rejected until space is freed: {error}",
                     self.path.display()
                 );
             }
@@ -78,8 +78,8 @@ impl Reserve {
         if !self.room.0.swap(true, Ordering::AcqRel) {
             tracing::error!(
                 "The disk of the metadata log is full, and the log is using the space that it had reserved for this \
-                 case. New topics are rejected; deletions and config changes still work. Free disk space: the node \
-                 stops when the reserve is used up"
+                 case. New topics, partitions and producer ids are rejected; deletions and config changes still \
+                 work. Free disk space: the node stops when the reserve is used up"
             );
         }
         self.cut(disk, self.bytes.saturating_sub(bytes.next_multiple_of(PIECE_BYTES)));

@@ -483,8 +483,8 @@ async fn recorded_members(
 pub(crate) enum OpenError {
     #[error(transparent)]
     Log(#[from] MetadataLogError),
-    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted (migrated with \"milena \
-        storage adopt\"); it was left untouched", .0.display())]
+    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted (migrated to Milena); \
+        it was left untouched", .0.display())]
     KafkaMetadata(PathBuf),
     #[error("{}", OLDER_COPY)]
     OlderCopy,

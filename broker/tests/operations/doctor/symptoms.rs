@@ -207,7 +207,7 @@ fn retention_that_cannot_free_the_disk_is_found() {
     assert_evidence(
         &diagnosis,
         "retention-exceeds-disk",
-        "topic large has a retention.bytes of 1048576.0 GiB per partition, and 4 replicas",
+        "topic large may keep 1048576.0 GiB per partition, and has 4 replicas",
     );
     assert_evidence(&diagnosis, "timestamp-in-future", "offset 1 of ahead-0");
 }

@@ -117,10 +117,8 @@ fn judge_limits(seen: &mut Observations, configs: &Known, broker: i32, log_dir: 
         {
             let disk =
                 format!("{} on broker {broker}, whose disk size is {}", log_dir.log_dir, size(log_dir.total_bytes));
-            let evidence = format!(
-                "topic {topic} has a retention.bytes of {} per partition, and {count} replicas in {disk}",
-                size(bytes)
-            );
+            let evidence =
+                format!("topic {topic} may keep {} per partition, and has {count} replicas in {disk}", size(bytes));
             seen.add(&kinds::RETENTION_EXCEEDS_DISK, evidence, []);
         }
     }

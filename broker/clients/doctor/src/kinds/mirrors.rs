@@ -7,9 +7,9 @@ kinds! {
         title: "Mirroring of a topic has failed",
         consequence: "No more records are copied. The mirrored topic in this cluster keeps its records, and rejects \
             producers.",
-        cure: "If the cause is fixed, resume mirroring. Otherwise you have two choices: milena cluster-mirrors --stop \
-            --force keeps the copied records and makes the topic writable; --recover quarantines the copied records \
-            and mirrors the topic again.",
+        cure: "If the cause is fixed, resume mirroring with this finding's command. Otherwise keep its --topics and \
+            replace --resume: --stop --force keeps the copied records and makes the topic writable; --recover \
+            quarantines the copied records and mirrors the topic again.",
     }
     MIRROR_LATE_RECORDS "mirror-late-records" Error {
         title: "The source cluster received records after the cutover",
@@ -49,8 +49,9 @@ kinds! {
         title: "Mirroring of a topic is paused",
         consequence: "The mirrored topic falls behind its source. Mirroring fails if retention at the source deletes \
             records that are not copied yet.",
-        cure: "Resume mirroring. The mirror then deletes any records that the source cluster has deleted. To keep \
-            those records, do not resume: run milena cluster-mirrors with --stop --force.",
+        cure: "Resume mirroring, unless you need records that the source cluster has deleted: a resumed mirror deletes \
+            them too. To keep them, run this finding's command with --stop --force instead of --verify, and keep \
+            its --topics.",
     }
     MIRROR_NOT_SEEN "mirror-not-seen" Note {
         title: "A mirror could not compare some group offsets, configs or ACLs with the source cluster",

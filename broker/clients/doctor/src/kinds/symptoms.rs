@@ -54,7 +54,8 @@ kinds! {
         title: "The retention.bytes of a topic allows more data than fits on the disk",
         consequence: "retention.bytes limits each partition, not the whole topic. Together, the topic's partitions can \
             fill this disk.",
-        cure: "Lower retention.bytes, so that all of the topic's partitions on this disk fit on it together.",
+        cure: "Lower retention.bytes (for a tiered topic, local.retention.bytes), so that all of the topic's \
+            partitions on this disk fit on it together.",
     }
     TIMESTAMP_IN_FUTURE "timestamp-in-future" Warning {
         title: "A record has a timestamp in the future",

@@ -51,7 +51,7 @@ impl Obstacle {
             ),
             Self::TopicIds => (
                 "The brokers' disks have different ids for a topic",
-                "Delete each partition.metadata file of the topic whose topic id differs from the id in ZooKeeper",
+                "Delete only those partition.metadata files whose topic id differs from the id in ZooKeeper",
             ),
             Self::UnknownKey => (
                 "Configurations have an unknown key or an invalid value",

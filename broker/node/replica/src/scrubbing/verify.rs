@@ -437,7 +437,8 @@ impl<'a> Pass<'a> {
                 let cure = "Unless these records were deleted on purpose, stop that broker before it becomes the \
                     leader, move the partition's directory out of the log dir, and start the broker again";
                 let finding = format!("Broker {broker} is missing the offsets {lost}, which have not expired. {cure}");
-                tracing::warn!(target: TARGET, "A replica of {} has lost records. {finding}", self.partition.topic_partition);
+                let name = &self.partition.topic_partition;
+                tracing::warn!(target: TARGET, "A replica of {name} may have lost records. {finding}");
                 self.find(Verdict::NotSeen, finding);
             }
         }

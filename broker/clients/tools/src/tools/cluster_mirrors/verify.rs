@@ -315,12 +315,8 @@ fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
         (0, _) => Err(refusal("Not everything could be compared.")),
         (count, _) => Err(refusal(format!("Found {}.", counted(count, "difference")))),
     };
-    let equal = if hidden.is_empty() {
-        "The copy equals the source."
-    } else {
-        "The copy equals the source in everything that the source shows. The items marked NOT SEEN could not be \
-         compared."
-    };
+    let equal =
+        if hidden.is_empty() { "The copy equals the source." } else { "What the source shows is equal in the copy." };
     let equal = verdict.iter().map(|()| equal.to_owned()).collect();
     ([section("Notes:", notes), differences, unknown, hidden, equal].concat(), verdict)
 }
