@@ -139,7 +139,7 @@ async fn catch_up(node: &ReplicaNode, wants_fence: &AtomicBool, pause: Duration)
     tracing::warn!(
         target: "kafka.server.BrokerLifecycleManager",
         "This broker process was paused for about {} ms. Producers wait until the controller confirms which partitions \
-         it still leads",
+         this broker still leads",
         pause.as_millis()
     );
     loop {

@@ -83,9 +83,8 @@ impl MirrorLinks {
             });
             if patterns.1.as_ref().is_some_and(|(settings, selection)| selection.includes(settings, topic)) {
                 return Err(format!(
-                    "the mirror {} will copy the topic {topic} as soon as it exists in the source cluster, so the \
-                     topic is not created automatically here. Create the topic yourself, or exclude it from the \
-                     mirror",
+                    "the mirror {} is configured to copy a topic named {topic} from the source cluster, so that topic \
+                     is not created automatically here. Create the topic yourself, or exclude it from the mirror",
                     mirror.name
                 ));
             }

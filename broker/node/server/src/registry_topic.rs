@@ -96,8 +96,8 @@ pub(crate) async fn create(node: &ReplicaNode, name: &str) -> Result<(), String>
     let exists = [0, ResponseError::TopicAlreadyExists.code()];
     match response.topics.iter().find(|row| !exists.contains(&row.error_code)) {
         Some(row) if row.error_code == ResponseError::InvalidReplicationFactor.code() => Err(format!(
-            "the schema topic's replication factor needs {factor} brokers. Start more brokers, or lower \
-             offsets.topic.replication.factor and default.replication.factor"
+            "the schema topic needs {factor} brokers for its replicas. Start more brokers, or lower \
+             offsets.topic.replication.factor and default.replication.factor, which determine the number of replicas"
         )),
         Some(row) => Err(row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code)).to_owned()),
         None => Ok(()),

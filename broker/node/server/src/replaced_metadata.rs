@@ -90,8 +90,9 @@ impl Paused {
         for topic in paused.keys() {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "Retention and compaction of {topic} are paused because their settings changed when the metadata was \
-                 replaced by a recovery or a restore. Correct the settings, or remove {} and restart to accept them",
+                "Retention and compaction of {topic} are paused because a recovery or a restore of the metadata \
+                 changed the topic's settings. Correct the settings. Or, to accept them, remove the file {} and \
+                 restart the broker",
                 file.display()
             );
         }

@@ -237,9 +237,9 @@ impl Shared {
                 if stats.held_batches > 0 {
                     tracing::info!(
                         target: TARGET,
-                        "{} keeps {} batches of tombstones and transaction markers beyond delete.retention.ms until \
-                         every replica has compacted its log past them. The slowest replica has compacted only the \
-                         offsets below {}",
+                        "{} keeps {} batches of tombstones and transaction markers for longer than \
+                         delete.retention.ms. They stay until every replica has compacted its log past them. The \
+                         slowest replica has compacted only the offsets below {}",
                         partition.topic_partition, stats.held_batches, partition.published().cleaned_everywhere
                     );
                 }

@@ -68,8 +68,9 @@ impl Replicas {
                 if self.directories.promote(log_dir, &copy) {
                     tracing::warn!(
                         target: "kafka.log.LogManager",
-                        "{} was left by an interrupted move between log dirs or an interrupted rebuild. It is the \
-                         only copy of its partition, so the broker uses it as the partition's log",
+                        "{} was left by an interrupted move between log dirs or an interrupted rebuild from another \
+                         replica. It is the only copy of its partition on this broker, so the broker uses it as the \
+                         partition's log",
                         copy.path.display()
                     );
                     found.logs.insert(key, log_dir);
@@ -120,7 +121,7 @@ impl Replicas {
         let path = self.directories.rename_to_stray(log_dir, &copy.path, &copy.topic_partition)?;
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "{} {finding}. The copy is quarantined as {}",
+            "{} {finding}. The copy is quarantined: its directory was renamed to {}",
             copy.topic_partition, path.display()
         );
         Some(PartitionDir { path, ..copy })

@@ -222,7 +222,8 @@ impl<'a> Manifests<'a> {
         tracing::warn!(
             target: "kafka.log.remote.RemoteLogManager",
             "The manifest (list of segments) of {} in remote storage was lost, and is being rebuilt from its {} \
-             segments. No objects are deleted while remote.log.orphan.removal.paused is set: see docs/tiering.md",
+             segments. The cluster sets remote.log.orphan.removal.paused, and deletes no remote objects until you \
+             remove that config: see docs/tiering.md",
             self.led.partition.topic_partition, catalog.segments.len()
         );
         let id = self.id(tier.version + 1);
@@ -290,8 +291,9 @@ impl<'a> Manifests<'a> {
         tracing::warn!(
             target: "kafka.log.remote.RemoteLogManager",
             "The list of segments of {} in remote storage is newer than the cluster metadata, for example because the \
-             metadata was restored from a backup. The remote log now has start offset {} and end offset {}. No \
-             objects are deleted while remote.log.orphan.removal.paused is set: see docs/tiering.md",
+             metadata was restored from a backup. The remote log now has start offset {} and end offset {}. The \
+             cluster sets remote.log.orphan.removal.paused, and deletes no remote objects until you remove that \
+             config: see docs/tiering.md",
             self.led.partition.topic_partition, next.catalog.start, next.catalog.end
         );
         self.commit(TierChange::Found, tier, id, next).await?;

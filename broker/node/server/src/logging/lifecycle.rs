@@ -129,8 +129,8 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_s
 pub fn readvertised(listeners: &str) {
     info!(
         target: "kafka.server.DynamicBrokerConfig",
-        "The advertised listeners are now {listeners}. The following words are logged only because Testcontainers \
-         waits for them: \"Checking need to trigger auto leader balancing\"."
+        "The advertised listeners are now {listeners}. Testcontainers waits for the following Kafka log line, which \
+         you can ignore: \"Checking need to trigger auto leader balancing\"."
     );
 }
 

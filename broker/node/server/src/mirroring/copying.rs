@@ -231,7 +231,7 @@ fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
                 target: LOGGER,
                 "Mirror {mirror} lags by more than half of delete.retention.ms in {which}. If the lag exceeds \
                  delete.retention.ms, the source may remove tombstones before they are copied. The mirror then stops \
-                 copying the topic as soon as it finds an offset missing at the source. Let the mirror catch up"
+                 copying the topic at the next gap in the source's offsets. Let the mirror catch up"
             ),
             Notice::LateRecords => tracing::warn!(
                 target: LOGGER,

@@ -179,8 +179,8 @@ fn check_copied_again(mirror: &Mirror, topics: &[Mirrored<'_>]) -> Result<(), St
     let selection = Selection::new(&mirror.rules)?;
     match topics.iter().find(|topic| topic.state == MirrorState::Failed && !selection.includes(&settings, topic.name)) {
         Some(topic) => Err(format!(
-            "the topic {} is now excluded from the mirror, so it would not be copied again; start mirroring it before \
-             you recover it",
+            "the topic {} is now excluded from the mirror, so --recover would delete it without copying it again; \
+             first add it to the mirror with --start",
             topic.name
         )),
         None => Ok(()),

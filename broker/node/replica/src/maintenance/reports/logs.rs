@@ -102,8 +102,8 @@ fn warn_of_waiting(node: &ReplicaNode, reports: &[LogReport]) {
     tracing::warn!(
         target: "state.change.logger",
         "{count} partition(s) on this broker, such as {example}, are waiting for a leader. Their replicas on brokers \
-         {offline:?} are offline and may have acknowledged records that the other replicas do not have. Start these \
-         brokers with all their disks. To accept the loss of those records and elect the best available replicas, run \
+         {offline:?} are offline, and may hold the only copies of some acknowledged records. Start these brokers with \
+         all their disks. To accept the loss of those records and elect the best available replicas, run \
          kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --all-topic-partitions"
     );
 }

@@ -42,15 +42,17 @@ impl Directories {
         let Some(path) = self.rename_to_stray(log_dir, &path, partition) else { return };
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "The metadata does not assign a replica of {partition} to this broker. The log is quarantined as {}",
+            "The metadata does not assign a replica of {partition} to this broker. The log is quarantined: its \
+             directory was renamed to {}",
             path.display()
         );
         let note = |offset| self.with(log_dir, |dir| aside::note_own_from(&**dir.disk(), &path, offset));
         if let Some(Err(error)) = own_from.and_then(note) {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "Cannot record the offset where the mirrored records of {partition} end. An export of its quarantined \
-                 log will therefore include the mirrored records as well as those produced to this cluster: {error}"
+                "Cannot record the offset where the mirrored records of {partition} end. If you export its quarantined \
+                 log with \"milena storage aside\", you get the mirrored records as well as those produced to this \
+                 cluster: {error}"
             );
         }
     }
@@ -107,14 +109,14 @@ impl Directories {
             if is_alarm {
                 tracing::error!(
                     target: "kafka.log.LogManager",
-                    "The old log of {partition} may have the last copy of some records, so it is quarantined as \
-                     {path} instead of being deleted after the reassignment: {reason}"
+                    "The old log of {partition} may have the last copy of some records. So it was not deleted after \
+                     the reassignment, but quarantined (renamed to {path}): {reason}"
                 );
             } else {
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "The old log of {partition} could not be verified against the new replicas after the \
-                     reassignment, so it is quarantined as {path} instead of being deleted: {reason}"
+                    "The old log of {partition} could not be verified against the new replicas after the reassignment. \
+                     So it was not deleted, but quarantined (renamed to {path}): {reason}"
                 );
             }
         }

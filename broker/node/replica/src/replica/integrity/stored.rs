@@ -52,9 +52,9 @@ impl Replicas {
                 let path = self.directories.path(log_dir).join(INTEGRITY);
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "{} is corrupt. That file lists the replicas that are corrupt or outdated. All replicas on this \
-                     broker are treated as possibly outdated until they are in sync. Check the disk and run \"milena \
-                     verify\"", path.display()
+                    "The file {} is corrupt, so the broker cannot tell which of its replicas are corrupt or outdated. \
+                     All replicas on this broker are treated as possibly outdated until they are in sync. Check the \
+                     disk and run \"milena verify\"", path.display()
                 );
                 for topic in self.image().topics.iter() {
                     topic.partitions.keys().for_each(|index| self.restore((topic.id, *index), unconfirmed()));

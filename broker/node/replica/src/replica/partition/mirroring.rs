@@ -282,7 +282,8 @@ impl Partition {
                 self.on_log_changed(log);
                 tracing::info!(
                     target: "kafka.log.LogManager",
-                    "Truncated uncommitted records of {name} from offset {end} to {offset}, where its mirror stopped"
+                    "Truncated uncommitted records of {name} from offset {end} to {offset}, where mirroring from the \
+                     source cluster stopped"
                 );
             }
             self.lead_or_follow(log, registration, &image)?;

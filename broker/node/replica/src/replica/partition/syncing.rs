@@ -249,8 +249,15 @@ impl Commit for Partition {
             Ok(synced) => {
                 log.on_synced(&synced, now);
                 self.request_write_back(log);
-                if self.deserves_synced_mark(log) && let Err(error) = log.mark_synced() {
-                    tracing::warn!(target: "kafka.log.LogManager", "cannot mark {} as synced: {error}", self.topic_partition);
+                if self.deserves_synced_mark(log)
+                    && let Err(error) = log.mark_synced()
+                {
+                    tracing::warn!(
+                        target: "kafka.log.LogManager",
+                        "Cannot create the marker file which shows that {} is flushed to disk before every \
+                         acknowledgement: {error}",
+                        self.topic_partition
+                    );
                 }
             }
             Err(error) => {

@@ -150,7 +150,7 @@ impl Grants for Keys {
             return Err(format!("start every broker with {NODE_CREDENTIALS}=true"));
         }
         if !self.verifies_hosts_publicly() {
-            return Err("use the node's credentials, for which the mirror's configuration must have \
+            return Err("use the broker's AWS credentials. To use those, the mirror's configuration must have \
                  security.protocol=SASL_SSL, no truststore, and host name verification enabled \
                  (ssl.endpoint.identification.algorithm)"
                 .to_owned());
