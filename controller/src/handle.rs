@@ -61,8 +61,8 @@ pub enum StartError {
     },
     /// The metadata log in this directory was written by another node, or by this one with another `directory.id`.
     #[error(
-        "the metadata log lists the quorum members {}, but not this node, {member}: this node's node.id or \
-         directory.id was changed",
+        "the metadata log lists the quorum members {}, and this node ({member}) is not one of them. This node's \
+         node.id or directory.id was changed",
         list(members)
     )]
     NotAMember {

@@ -101,7 +101,7 @@ pub enum GuardError {
         at: usize,
     },
     /// The byte before a nullable struct is neither 1 nor -1.
-    #[error("a nullable struct has the invalid presence byte {byte} at byte {at}")]
+    #[error("the null marker of a nullable struct at byte {at} is {byte}, but must be 1 or -1")]
     InvalidPresence {
         /// Offset in the body.
         at: usize,

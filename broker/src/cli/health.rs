@@ -29,7 +29,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// `milena health`.
 pub(super) fn ask(variables: &[(String, String)]) -> ExitCode {
     let Some(path) = environment::value(variables, SOCKET) else {
-        return fail(&format!("set {SOCKET} to the same path for the broker and for this command"));
+        return fail(&format!(
+            "the environment variable {SOCKET} is not set. Set it to the same socket path for the \
+            broker and for this command"
+        ));
     };
     let answer = UnixStream::connect(path).and_then(|node| {
         node.set_read_timeout(Some(TIMEOUT))?;

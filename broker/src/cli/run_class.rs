@@ -87,7 +87,9 @@ impl Call {
             )
         })?;
         if is_daemon && !script.ends_with("server-start") {
-            return Err(format!("-daemon is only for servers: run {class} with nohup and &"));
+            return Err(format!(
+                "-daemon is only for servers. To run {class} in the background, omit -daemon and use nohup"
+            ));
         }
 
         let arguments = is_daemon.then(|| "-daemon".into()).into_iter().chain(words.cloned()).collect();

@@ -23,7 +23,7 @@ pub(super) async fn makes_progress(watched: &Watched) -> Result<(), String> {
     let controller = watched.node.get().filter(|_| !watched.is_stopping()).map(|node| node.controller.runtime());
     for (name, runtime) in [("broker", &watched.runtime)].into_iter().chain(controller.map(|it| ("controller", it))) {
         if timeout(PATIENCE, runtime.spawn(async {})).await.is_err() {
-            return Err(format!("the threads of the {name} make no progress"));
+            return Err(format!("the {name} is not responding: its threads make no progress"));
         }
     }
     Ok(())

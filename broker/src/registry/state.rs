@@ -98,8 +98,8 @@ impl State {
 
 fn warn_of(Losses { missing, changed }: Losses) {
     if missing > 0 {
-        tracing::error!(target: LOGGER, "The topic of the schema registry has lost {missing} schema ids. The ids stay \
-            reserved, and are not given to other schemas. Import the lost schemas again");
+        tracing::error!(target: LOGGER, "The topic of the schema registry has lost {missing} schema ids and their \
+            schemas. These ids are not reused for other schemas. Import the lost schemas again");
     }
     if changed > 0 {
         tracing::error!(target: LOGGER, "The topic of the schema registry now has different schemas for {changed} ids. \

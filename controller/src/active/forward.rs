@@ -130,7 +130,7 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
         Ok(Answer::Refused(reason)) => {
             // It may be starting or stopping.
             tracing::info!(
-                "The active controller, node {}, rejected an operation on the cluster metadata: {reason}",
+                "The active controller, node {}, rejected a metadata request from this node: {reason}",
                 leader.id
             );
             Err(SubmitError::OutcomeUnknown)

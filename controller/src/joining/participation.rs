@@ -47,22 +47,22 @@ impl Part {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartError {
     #[error(
-        "node {other} belongs to a cluster that was formed without this node, or \"milena storage recover\" has \
-         separated this node from that cluster. Stop node {other}. To build a cluster from this node's data, start \
-         this node first, and then start the other nodes with new log dirs. Keep the old log dirs of the other nodes \
-         if clients have written records there"
+        "this node and node {other} are in separate clusters. Either the other cluster was formed without this node, \
+         or \"milena storage recover\" has separated this node from that cluster. Stop node {other}. To build a \
+         cluster from this node's data, start this node first, and then start the other nodes with new log dirs. \
+         Keep the old log dirs of the other nodes if clients have written records there"
     )]
     Stranger { other: i32 },
     #[error(
-        "another controller responds at {address}, which is listed in controller.quorum.bootstrap.servers, but this \
-         new node would create a separate cluster. To join the existing cluster, choose new log dirs and first run \
-         \"milena storage format\" with --no-initial-controllers"
+        "this new node would create a separate cluster, although a controller is already running at {address} \
+         (listed in controller.quorum.bootstrap.servers). To join the existing cluster, configure new log dirs. Then \
+         run \"milena storage format\" with --no-initial-controllers before you start this node"
     )]
     Unformatted { address: String },
     #[error(
-        "the metadata log was quarantined (moved to another directory), and controller.quorum.voters lists no other \
-         controller that could have a copy. Add the other controllers to that setting, or move the log back from \
-         {SET_ASIDE_DIRECTORY}"
+        "this node's metadata log was quarantined (moved to the directory {SET_ASIDE_DIRECTORY}). The node needs a \
+         copy from another controller, but controller.quorum.voters lists no other controller. Add the other \
+         controllers to that setting, or move the log back"
     )]
     SetAside,
     #[error("{member} is not a member of the metadata quorum {members:?}")]

@@ -34,9 +34,10 @@ pub enum MetadataLogError {
         source: io::Error,
     },
     /// Bytes that had been durable cannot be read any more.
-    #[error("the metadata log is corrupt at byte {position} of {}, where acknowledged metadata was written. If other \
-        controllers are running, run \"milena storage recover --join\" so that this node copies the metadata from \
-        them. On a single node, restore this file from a backup. Keep the log dirs: they contain the records",
+    #[error("the metadata log is corrupt at byte {position} of {}, in metadata that was already acknowledged. If \
+        other controllers are running, run \"milena storage recover --join\" so that this node copies the metadata \
+        from them. On a single node, restore this file from a backup. Keep the log dirs: they contain the topics' \
+        records",
         path.display())]
     Damaged {
         /// The damaged file.
@@ -120,7 +121,7 @@ impl View {
             Frame::Committed(id) => self.marks.committed = id,
             Frame::Closed => {}
             Frame::SnapshotHead { .. } | Frame::SnapshotRecords(_) | Frame::SnapshotEnd(_) => {
-                return Err("the log contains a snapshot frame".to_owned());
+                return Err("the log file contains data that belongs in a snapshot file".to_owned());
             }
         }
         Ok(())

@@ -59,8 +59,8 @@ impl CatchingUp {
         let dir = self.file.parent().unwrap_or(&self.file);
         if let Err(error) = self.disk.remove_file(&self.file).and_then(|()| self.disk.sync_dir(dir)) {
             tracing::warn!(
-                "Cannot remove {}, the file that marks this node as still catching up. After a restart, this node will \
-                 catch up with the metadata quorum again: {error}",
+                "This node has caught up with the metadata quorum, but cannot delete the marker file {}: {error}. \
+                 After a restart, this node will have to catch up again",
                 self.file.display()
             );
         }

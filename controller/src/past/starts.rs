@@ -277,8 +277,8 @@ impl Starts {
             if state.is_new {
                 if let Some(Err(error)) = state.catching_up.as_ref().map(|catching_up| catching_up.begin()) {
                     tracing::warn!(
-                        "Cannot record on disk that this node must catch up with the metadata quorum. The other \
-                         controllers refuse this node until that is recorded: {error}"
+                        "Cannot write the marker file which says that this node must catch up with the metadata \
+                         quorum. The other controllers refuse this node until the file is written: {error}"
                     );
                     return true;
                 }

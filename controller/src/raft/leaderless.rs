@@ -101,9 +101,9 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>, pool: &Pool) {
         match place(peers.me, node.log.last_term(), answers.iter().flatten().flatten()) {
             Some(Place::Taken) if was_voter || node.has_vote() => {
                 tracing::warn!(
-                    "The metadata quorum has recorded a different disk for this node: the node probably ran with \
-                     another disk while the current disk was not mounted. The metadata log on this disk is outdated: \
-                     run \"milena storage recover --join\""
+                    "The metadata quorum has recorded a different disk for this node. Probably the current disk was \
+                     not mounted for a while, and the node ran on another disk. The metadata log on the current disk \
+                     is outdated: run \"milena storage recover --join\""
                 );
                 peers.starts.give_up();
                 return std::future::pending().await;

@@ -81,8 +81,8 @@ impl RaftNode {
 
             if self.may_have_callers(session / 8).await && self.watch().led_term() == term && self.hand_over().await {
                 tracing::warn!(
-                    "No node has reached this controller's port for {:.0?}, so the port may be unreachable. This \
-                     controller hands the quorum leadership to another controller. Check the network",
+                    "No other node has contacted this controller for {:.0?}, so its port may be unreachable. This \
+                     controller transfers the quorum leadership to another controller. Check the network",
                     session / 2
                 );
                 // The brokers' machines may be down, which looks the same. Then the lead must not go round and round.

@@ -116,8 +116,8 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
             }
             let (name, key) = (with(name, value), with(key, of_file));
             return Err(format!(
-                "{name} differs from {key} in {}. bitnami's image uses only that file. Remove the variable, or change \
-                 the file",
+                "The variable {name} differs from {key} in the file {}. The Bitnami image would use only the file. \
+                 Remove the variable, or change the file",
                 file.display()
             ));
         }
@@ -143,8 +143,8 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
         if was_ignored && key != "log.dirs" && !is_harmless(key, value) {
             let name = with(name, value);
             return Err(format!(
-                "{name} sets {key} in a form that is ignored by {image}. Remove the variable, or rename it to \
-                 {meant}{rest}"
+                "The variable {name} sets {key}, but {image} would ignore a variable with this name. Remove the \
+                 variable, or rename it to {meant}{rest}"
             ));
         }
     }

@@ -83,7 +83,8 @@ fn keeps_name(sets: &[Value], helm_release: &str) -> Result<(), String> {
     let own = sets.iter().find(|set| set["metadata"]["annotations"]["meta.helm.sh/release-name"] == helm_release);
     own.map_or(Ok(()), |set| {
         Err(format!(
-            "Cannot change fullnameOverride while the release has the StatefulSet {}. Nothing was changed.",
+            "Cannot change fullnameOverride: this Helm release already has the StatefulSet {} under the old name. \
+             Nothing was changed.",
             name(set)
         ))
     })

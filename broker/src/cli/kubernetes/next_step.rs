@@ -81,9 +81,9 @@ fn may_stop(pod: &Pod, pods: &[Pod], clusters: &[Cluster]) -> Result<(), String>
             && !matches!(other.state, State::Troubled(_) | State::Serving)
             && clusters.iter().any(|cluster| cluster.unfenced.contains(&other.id))
     };
-    pods.iter()
-        .find(is_in_doubt)
-        .map_or(Ok(()), |other| Err(format!("{} is not serving clients, but still counts as in sync", other.name)))
+    pods.iter().find(is_in_doubt).map_or(Ok(()), |other| {
+        Err(format!("{} is not serving clients, but is not fenced yet, so it may still be in ISRs", other.name))
+    })
 }
 
 #[cfg(test)]

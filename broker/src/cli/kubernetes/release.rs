@@ -73,7 +73,9 @@ impl Objects {
                 || !set["status"]["updateRevision"].is_string()
         };
         let stale = self.sets.iter().find(is_stale);
-        stale.map_or(Ok(()), |set| Err(format!("Kubernetes has not yet processed the StatefulSet {}", name(set))))
+        stale.map_or(Ok(()), |set| {
+            Err(format!("Kubernetes has not yet updated the status of the StatefulSet {}", name(set)))
+        })
     }
 
     /// Returns the pods in the order of their node ids. A running one is [`State::Silent`] until [`ask`] has its report.

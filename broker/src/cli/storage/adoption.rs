@@ -29,7 +29,9 @@ pub(in crate::cli) struct Arguments {
 pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
     if !arguments.dry_run {
         return Err(
-            "This command only runs a check, and needs --dry-run. Milena migrates the data when it starts.".to_owned()
+            "Add --dry-run: this command only checks whether the data can be migrated. The migration itself runs \
+             when the Milena node starts."
+                .to_owned(),
         );
     }
     run(arguments, async |Loaded { config, warnings, .. }| {

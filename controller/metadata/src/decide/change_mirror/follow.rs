@@ -71,7 +71,9 @@ fn one(
             }
             let is_ending = matches!(running.state, MirrorState::Ending | MirrorState::Forced);
             if is_ending && source.partitions > topic.partition_count() {
-                return Err("The source has added partitions after the cutover. They are not copied.".to_owned());
+                return Err("Partitions were added to the topic in the source cluster after the cutover. The new \
+                    partitions are not copied."
+                    .to_owned());
             }
             if is_ending || running.state == MirrorState::Failed {
                 return Ok(());
@@ -167,8 +169,8 @@ fn join(
 ) -> Result<(), String> {
     if topic.id != *topic_id {
         return Err(
-            "The failback is rejected. The source's topic is not a copy of this cluster's topic: it was copied from a \
-            different topic with the same name."
+            "The failback is rejected. The topic in the source cluster is not a copy of this cluster's topic. It was \
+             mirrored from a different topic with the same name."
                 .to_owned(),
         );
     }
@@ -176,8 +178,8 @@ fn join(
     {
         let (here, copied) = (topic.partitions.len(), offsets.len().min(source.partitions as usize));
         return Err(format!(
-            "The topic has {here} partition(s) in this cluster, but the source has copied {copied}. A \
-            failback needs the same number."
+            "The failback is rejected. The topic has {here} partition(s) in this cluster, but the other cluster has \
+             copied {copied} partition(s). The numbers must be equal."
         ));
     }
     if divergence.is_some() {
@@ -187,8 +189,9 @@ fn join(
         let known_end = draft.image.mirrors.partition(topic.id, partition_id).stop_offset.unwrap_or(0);
         if *offset < known_end {
             return Err(format!(
-                "The failback is rejected. The source has copied partition {partition_id} only up to offset {offset}, \
-                 but the partition has reached offset {known_end} in this cluster."
+                "The failback is rejected, because the other cluster's copy is incomplete. That cluster has copied \
+                 partition {partition_id} only up to offset {offset}, but the partition has reached offset \
+                 {known_end} in this cluster."
             ));
         }
     }

@@ -69,7 +69,9 @@ fn next(present: MirrorState, wanted: MirrorState) -> Result<MirrorState, &'stat
         (Failed, Paused | Stopping | Ending) => Err("has failed. Use --resume, --recover, or --stop with --force."),
         (Paused, Stopping) => Err("is paused. Use --resume, or --stop with --force."),
         (Stopping, Paused) => Err("is stopping. Use --resume before you pause it."),
-        (Mirroring | Paused, Ending) => Err("is not stopping any more. Run --stop again."),
+        (Mirroring | Paused, Ending) => {
+            Err("is being mirrored or is paused, so the cutover cannot finish. Run --stop again.")
+        }
         (Ending | Forced, Stopping | Ending) | (Stopped, _) => Ok(present),
         _ => Ok(wanted),
     }
