@@ -47,8 +47,8 @@ impl Throttle {
         if !lasting.is_empty() {
             let topics = some(&lasting);
             return Err(refusal(format!(
-                "All replicas of {topics} are already throttled. Run this command without a throttle, because a new \
-                 throttle would overwrite the existing throttle rates."
+                "All replicas of {topics} are already throttled. Run this command without --throttle, because that \
+                 option would overwrite the existing throttle rates."
             )));
         }
         Ok(Self { rate: bytes_per_second.to_string(), limited: BTreeSet::new() })

@@ -35,7 +35,7 @@ pub enum RecordError {
     #[error("malformed record: {0}")]
     Malformed(#[from] WireError),
     /// A version of the value from the future.
-    #[error("version {0} of this record's value is not known")]
+    #[error("the record's value has the unknown format version {0}")]
     UnknownVersion(i16),
 }
 

@@ -79,13 +79,14 @@ pub enum Obstacle {
     /// The operator can accept the loss with `--prefer` and this broker.
     #[error(
         "no available replica is known to have all the records that this replica needs. If no replica with these \
-         records comes back online, accept the loss: verify the partition with --prefer {0}"
+         records comes back online, accept the loss: run milena verify for the partition with --prefer {0}"
     )]
     NoCompleteReplica(i32),
     /// This log has diverged from that of an incomplete leader. Only the operator can choose between them.
     #[error(
         "the leader's log is incomplete and has different records than this replica. To keep this replica's log, stop \
-         broker {0} and elect another leader. To keep the leader's log, verify the partition with --prefer {0}"
+         broker {0} and elect another leader. To keep the leader's log, run milena verify for the partition with \
+         --prefer {0}"
     )]
     DivergedFromIncomplete(i32),
     /// The partition has no leader, and this log may still be elected.

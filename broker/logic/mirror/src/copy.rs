@@ -309,8 +309,8 @@ impl PartitionCopy {
             let (first, last) = (joins_at.min(local.end), joins_at.max(local.end) - 1);
             let owner = if local.end > joins_at { "this cluster" } else { "the source" };
             self.fail(format!(
-                "the failback cannot continue: the source's copy of this log stopped at offset {joins_at}, and only \
-                 {owner} has the offsets {first} to {last}"
+                "the failback cannot continue, because only {owner} has the offsets {first} to {last}. The earlier \
+                 mirroring from this cluster to the source stopped at offset {joins_at}"
             ));
             return None;
         }

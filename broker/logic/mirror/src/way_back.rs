@@ -50,8 +50,8 @@ pub fn compare(copy: &Topic, ours: &[(Option<i64>, MirroredPartition)]) -> Resul
             end.ok_or_else(|| format!("the end offset of partition {index} is unknown; its leader does not respond"))?;
         let (stop, parting) = partition(copy, index).map_or((None, None), |it| (it.stop_offset, it.parting));
         if stop.is_some() && stop < stored.stop_offset {
-            return Err("this cluster has the newer records, because the topic was cut over to this cluster after it \
-                was cut over to the source; mirror in the other direction, from this cluster to the source"
+            return Err("this cluster has newer records than the source, because the topic's latest cutover was to \
+                this cluster. Mirror in the other direction, from this cluster to the source"
                 .to_owned());
         }
 

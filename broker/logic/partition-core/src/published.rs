@@ -47,7 +47,7 @@ pub enum Refusal {
     #[error("the topic's mirror is being stopped")]
     MirrorStopping,
     /// POLICY_VIOLATION, for a mirror: the state of the topic does not allow this step, or the copy has ended.
-    #[error("the partition is not currently copying from its mirror's source")]
+    #[error("the partition is not currently being mirrored from the source cluster")]
     NotCopying,
 }
 

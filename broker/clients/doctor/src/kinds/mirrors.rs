@@ -7,15 +7,17 @@ kinds! {
         title: "Mirroring of a topic has failed",
         consequence: "No more records are copied. The mirrored topic in this cluster keeps its records, and rejects \
             producers.",
-        cure: "If the cause is fixed, resume mirroring with this finding's command. Otherwise keep its --topics and \
-            replace --resume: --stop --force keeps the copied records and makes the topic writable; --recover \
-            quarantines the copied records and mirrors the topic again.",
+        cure: "If the cause is fixed, resume mirroring with the command below. Otherwise, replace --resume in that \
+            command. Use --stop --force to keep the copied records and make the topic writable. Or use --recover to \
+            mirror the topic again; the old records go to quarantine files, which milena storage aside lists. Always \
+            keep --topics: without it, --stop --force cuts over every topic of the mirror.",
     }
     MIRROR_LATE_RECORDS "mirror-late-records" Error {
         title: "The source cluster received records after the cutover",
         consequence: "These late records are not mirrored, so consumers of this cluster will never receive them.",
-        cure: "Find the producer that still writes to the source cluster, and point it at this cluster. Send the late \
-            records again if you need them. This check stops when you delete the mirror.",
+        cure: "Find the producer that still writes to the source cluster, and point it at this cluster. If you need \
+            the late records, produce them again to this cluster. The doctor checks for late records until you delete \
+            the mirror.",
     }
     MIRROR_TROUBLE "mirror-trouble" Warning {
         title: "A mirror gets errors while it copies from the source cluster",
@@ -41,17 +43,18 @@ kinds! {
     MIRROR_STOPPING "mirror-stopping" Warning {
         title: "A cutover has started, but has not finished",
         consequence: "Producers to these topics get a retriable error, and fail after their delivery.timeout.ms.",
-        cure: "If milena cluster-mirrors --stop is not running, run it again: it prints what the cutover is waiting \
-            for. To cancel the cutover, use --resume. If the topic is shown above as \"STOPPING and ending\", it is \
-            too late to cancel.",
+        cure: "Run the command below, unless it is still running. It continues the cutover, and prints what the \
+            cutover is waiting for. To cancel the cutover, replace --stop with --resume. If the topic is shown above \
+            as \"STOPPING and ending\", it is too late to cancel.",
     }
     MIRROR_PAUSED "mirror-paused" Note {
         title: "Mirroring of a topic is paused",
         consequence: "The mirrored topic falls behind its source. Mirroring fails if retention at the source deletes \
             records that are not copied yet.",
-        cure: "Resume mirroring, unless you need records that the source cluster has deleted: a resumed mirror deletes \
-            them too. To keep them, run this finding's command with --stop --force instead of --verify, and keep \
-            its --topics.",
+        cure: "Resume mirroring, unless you need records that the source cluster has deleted. After you resume, this \
+            cluster deletes those records too. To keep them, cut the topic over: in the command below, replace \
+            --verify with --stop --force. Always keep --topics: without it, --stop --force cuts over every topic of \
+            the mirror.",
     }
     MIRROR_NOT_SEEN "mirror-not-seen" Note {
         title: "A mirror could not compare some group offsets, configs or ACLs with the source cluster",

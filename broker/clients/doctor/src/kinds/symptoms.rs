@@ -41,8 +41,8 @@ kinds! {
         title: "A consumer cannot join its group",
         consequence: "That consumer is assigned no partitions.",
         cure: "All members need a common assignor, the same protocol type, and a session timeout that the brokers \
-            allow. Each group.instance.id must be unique. Run the doctor with that client's properties file and \
-            --group.",
+            allow. Each group.instance.id must be unique. To check that consumer, run milena doctor with its \
+            properties file (--command-config) and its group id (--group).",
     }
     DISK_FILLING "disk-filling" Warning {
         title: "At the current write rate, a disk will be full within a day",

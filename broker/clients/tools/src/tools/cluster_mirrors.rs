@@ -184,7 +184,7 @@ async fn delete(session: &mut Session<'_>) -> Result<(), Error> {
 async fn change(session: &mut Session<'_>, change: Change, verb: &str) -> Result<(), Error> {
     let topics = session.change(change).await?;
     if topics.is_empty() {
-        return Err(refusal("Nothing has changed, because the matching topics are STOPPED or FAILED."));
+        return Err(refusal("Nothing was changed: mirroring of the matching topics is STOPPED or FAILED."));
     }
     session.say(section(&format!("{verb} {}:", counted(topics.len(), "topic")), topics));
     Ok(())

@@ -96,8 +96,8 @@ impl PartitionCopy {
                 self.on_bounds(ask, start..end, log_end, local, now);
             }
             (Answer::Diverging(shared), Some(fetch)) if fetch.last_fetched_epoch >= 0 => self.fail(format!(
-                "the source has lost records of its leader epoch {} that this cluster has already copied: the logs \
-                 diverge at offset {} or before, and the copy ends at {}",
+                "the source has lost records (leader epoch {}) that this cluster has already copied. The logs diverge \
+                 at offset {} or before, and this cluster's log ends at {}",
                 fetch.last_fetched_epoch,
                 shared.min(local.end - 1),
                 local.end
@@ -127,7 +127,7 @@ impl PartitionCopy {
         let &Served { ask, fetch, end, local, .. } = served;
         let batches = batches::walk(&served.records)?;
         if batches.first().is_some_and(|first| first.end() <= fetch.offset) {
-            return Err("the source returned earlier batches than the mirror requested".to_owned());
+            return Err("the source returned a batch that ends before the requested offset".to_owned());
         }
         if batches.is_empty() && end < local.end.max(self.lag.source_end().unwrap_or(0)) {
             // Either the source has lost records, or its new leader does not know the high watermark yet.
@@ -310,8 +310,8 @@ impl PartitionCopy {
             return true;
         }
         self.fail(format!(
-            "the source has compacted the offsets {} to {}, and the copy is more than delete.retention.ms \
-             ({retention_ms}) behind: the copy may have missed tombstones or transaction markers",
+            "the mirror may have missed tombstones or transaction markers. The source has compacted the offsets {} to \
+             {}, and the mirror is more than delete.retention.ms ({retention_ms}) behind",
             gap.start,
             gap.end - 1
         ));

@@ -141,7 +141,7 @@ impl Image {
         let lost = i32::try_from(self.log_start).unwrap_or(i32::MAX).saturating_add(SKIPPED_IDS);
         let highest = given.unwrap_or(known.saturating_add(lost));
         if !(0..=SKIPPED_ID_MAX).contains(&highest) {
-            return Err(format!("highestId must be from 0 to {SKIPPED_ID_MAX}, so that ids remain for new schemas."));
+            return Err(format!("highestId must be from 0 to {SKIPPED_ID_MAX}, to leave ids free for new schemas."));
         }
         let value =
             object([("logStartOffset", self.log_start.into()), ("highestId", number(highest)), ("ts", now_ms.into())]);

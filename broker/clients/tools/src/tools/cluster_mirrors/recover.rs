@@ -86,8 +86,8 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     let latest = read_logs(&mut session.client, &topics).await;
     if !options.has("force") && !only_tiered(&latest).is_subset(&tiered) {
         return Err(refusal(
-            "Since the plan above was printed, more records exist only in remote storage. These records would be \
-             lost. Nothing was deleted; run --recover again.",
+            "Nothing was deleted. After the plan above was printed, more records moved from local disk to remote \
+             storage. Recovery would lose these records. Run --recover again to see the new plan.",
         ));
     }
     // The request names each topic, so that one that fails meanwhile stays.
