@@ -115,8 +115,8 @@ impl Signer {
             (Key::OfNode(node), Some(_)) => node.current()?,
             (Key::OfNode(_), None) => {
                 return Err(format!(
-                    "this host is not an Amazon MSK host, and the node's own AWS credentials are used only for MSK: \
-                     set {KEY_ID} and {SECRET_KEY}"
+                    "the remote broker is not an Amazon MSK host, and this node uses its own AWS credentials only for \
+                     MSK hosts. For other hosts, set {KEY_ID} and {SECRET_KEY}"
                 ));
             }
         };

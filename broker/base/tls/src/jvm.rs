@@ -168,8 +168,8 @@ impl Settings {
                 if !is_unused(&words) =>
             {
                 return Err(format!(
-                    "\"{item}\" in {property} of -Djava.security.properties is not supported: it cannot be disabled in \
-                     Milena"
+                    "\"{item}\" in {property} (file of -Djava.security.properties) is not supported: Milena cannot \
+                     enforce this restriction"
                 )
                 .into());
             }

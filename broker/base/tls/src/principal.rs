@@ -78,8 +78,8 @@ impl Replace {
         let pattern = Pattern::new(source).map_err(|error| error.to_string())?;
         if source.contains("[[:") {
             tracing::warn!(
-                "As in Java, [:name:] in the rule {source} is a list of characters, not a character class. Write a \
-                 class as \\p{{Alnum}}"
+                "The principal mapping rule {source} seems to use a POSIX class such as [[:alnum:]]. As in Java, this \
+                 syntax matches only the characters between the brackets. Use Java's syntax, such as \\p{{Alnum}}"
             );
         }
         let case = match flag {

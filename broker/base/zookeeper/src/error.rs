@@ -18,7 +18,7 @@ pub enum Error {
     #[error("the connection to ZooKeeper was lost: {0}")]
     Broken(#[from] io::Error),
     /// A file of the local roster cannot be written.
-    #[error("the local roster (the file that replaces ZooKeeper) cannot be written: {0}")]
+    #[error("the local roster (the file that replaces ZooKeeper and lists the nodes) cannot be written: {0}")]
     Local(io::Error),
     /// The ensemble answered with an error.
     #[error("ZooKeeper rejected a request for {path}: {reason}")]
@@ -29,7 +29,7 @@ pub enum Error {
         reason: String,
     },
     /// Another program wrote the roster.
-    #[error("{0} cannot be read; delete it, or use another chroot in zookeeper.connect")]
+    #[error("{0} does not contain a valid list of Milena nodes; delete it, or use another chroot in zookeeper.connect")]
     Unreadable(String),
     /// The znodes of a Kafka exceed this many bytes.
     #[error("the Apache Kafka metadata in ZooKeeper exceeds the limit of {0} bytes")]
@@ -58,8 +58,8 @@ pub enum Error {
     /// A new node was given the id of another cluster.
     #[error(
         "this new node has the cluster id {ours}, but another cluster ({theirs}) is registered in ZooKeeper under the \
-         node's zookeeper.connect. To join that cluster, start the node without CLUSTER_ID on a new directory in \
-         log.dirs; to run a separate cluster, use another chroot"
+         node's zookeeper.connect. To join that cluster, start the node without CLUSTER_ID in its environment, and \
+         with a new directory in log.dirs. To run a separate cluster, use another chroot in zookeeper.connect"
     )]
     OtherClusterId {
         /// From the environment or the log dirs.
@@ -69,9 +69,10 @@ pub enum Error {
     },
     /// The roster is not that of this node's cluster.
     #[error(
-        "this node belongs to the cluster {ours}, but another cluster ({theirs}) is registered under its \
+        "this node belongs to the cluster {ours}, but another cluster ({theirs}) is registered under the node's \
          zookeeper.connect. Clusters never merge, and both may contain records, so keep the log dirs of all nodes. \
-         Give one cluster another chroot, or stop the nodes of the other cluster and delete {roster}"
+         Either give one cluster another chroot in zookeeper.connect, or stop the nodes of the other cluster and \
+         delete {roster}"
     )]
     OtherCluster {
         /// The cluster id of this node.

@@ -120,8 +120,9 @@ impl MeetingPoint {
         self.store.create(&format!("{new_path}/{:x}", self.store.session_id()), &[], Lifetime::Ephemeral).await?;
         if brokers > 1 {
             tracing::info!(
-                "No cluster is registered in ZooKeeper. This node waits up to {patience:?} for an existing cluster to \
-                 appear. It stops waiting when {brokers} new nodes have registered"
+                "No cluster is registered in ZooKeeper. This node waits up to {patience:?} in case the nodes of an \
+                 existing cluster are still starting. It stops waiting early if {brokers} new nodes register to form a \
+                 new cluster"
             );
         }
 
@@ -219,9 +220,10 @@ impl MeetingPoint {
             }
             if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
                 tracing::info!(
-                    "Waiting for a node of the cluster {} that is registered under zookeeper.connect; unreachable \
-                     nodes: {}. Start one of these nodes. If they have all lost their disks, start them with new \
-                     disks while this node waits. To create a new cluster instead, use another chroot, or delete {}",
+                    "Waiting for a node of the cluster {}. That cluster is registered under zookeeper.connect, but its \
+                     nodes are unreachable: {}. Start one of these nodes, so that this node can join. If they have all \
+                     lost their disks, start them with new disks while this node waits. To create a new cluster \
+                     instead, use another chroot, or delete {}",
                     roster.cluster_id,
                     silent.unwrap_or_default().join(", "),
                     self.place()

@@ -140,8 +140,8 @@ impl Connect {
         let config = Config::new(&answer["info"]["config"], None);
         if config.names_provider() {
             return Err(
-                "The connector uses a config provider, so the console cannot identify all secrets in its config and \
-                 errors.",
+                "The connector uses a config provider, so the console cannot tell which parts of the connector's \
+                 config and error messages are secret.",
             );
         }
 

@@ -96,8 +96,8 @@ pub fn check(keys: &Keys, protection: &Protection) -> Result<(), String> {
 pub fn start(keys: &Keys, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
     if has_credentials(&cluster.settings) {
         return Err(refusal(
-            "the console connects to the brokers with the credentials of each logged-in user, so it must not have a \
-             password or certificate of its own",
+            "the console connects to the brokers with the credentials of each logged-in user. The console's own client \
+             settings must not have a password or certificate",
         ));
     }
     serve(keys, Entry::of(&cluster.protection, keys.oidc.is_some()).map_err(refusal)?, tls, cluster)
@@ -115,7 +115,7 @@ fn serve(keys: &Keys, entry: Entry, tls: Option<Arc<Tls>>, cluster: Cluster) -> 
 
     let bound = Bound::new(&policy.listener.host, policy.listener.port, tls)?;
     if policy::is_loopback(&policy.listener.host) && !bound.address().ip().is_loopback() {
-        return Err(refusal("the host of console.listener does not resolve to a loopback address"));
+        return Err(refusal("console.listener uses localhost, but that name does not resolve to a loopback address"));
     }
     policy.listener.port = bound.address().port();
 

@@ -80,7 +80,7 @@ impl Oidc {
         let sends_id_token = match get("token").as_deref() {
             None | Some("access") => false,
             Some("id") => true,
-            Some(_) => return Err(format!("{PREFIX}token must be access or id")),
+            Some(_) => return Err(format!("{PREFIX}token must be access or id (the access token or the ID token)")),
         };
 
         Ok(Some(Self {

@@ -61,9 +61,9 @@ impl Entry {
             }
             Protection::Open => Ok(Self::Open),
             Protection::Login { .. } if usable.is_empty() && !has_oidc => {
-                Err("the cluster is protected, so the console needs a login: console.listener.name must be a listener \
-                    with SCRAM or PLAIN, or with OAUTHBEARER for console.oidc.issuer. Without such a listener, run \
-                    `milena console --command-config FILE`"
+                Err("the cluster uses authentication or an authorizer, so the console needs a login. Set \
+                    console.listener.name to a listener with SCRAM or PLAIN (or with OAUTHBEARER, if \
+                    console.oidc.issuer is set). Without such a listener, run `milena console --command-config FILE`"
                     .to_owned())
             }
             Protection::Login { .. } => Ok(Self::Login(usable)),

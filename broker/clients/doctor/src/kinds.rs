@@ -175,8 +175,8 @@ kinds! {
     GROUP_DENIED "group-denied" Error {
         title: "This client is not authorized to use the group",
         consequence: "A consumer fails with GROUP_AUTHORIZATION_FAILED.",
-        cure: "As an administrator, allow Read on the group. To match all groups, use a literal ACL for *: a prefixed \
-            ACL for * matches only names that begin with an asterisk.",
+        cure: "As an administrator, allow Read on the group. To match all groups, use the group name * with the \
+            pattern type LITERAL. With PREFIXED, * matches only names that begin with an asterisk.",
     }
     TRANSACTIONAL_ID_DENIED "transactional-id-denied" Error {
         title: "This client is not authorized to use its transactional id",
@@ -218,8 +218,8 @@ kinds! {
     }
     ASSIGNOR_DIFFERS "assignor-differs" Warning {
         title: "The client is not configured with the assignor that the group uses",
-        consequence: "The client fails with INCONSISTENT_GROUP_PROTOCOL, unless all members also support one of the \
-            client's assignors.",
+        consequence: "The client fails with INCONSISTENT_GROUP_PROTOCOL, unless it has an assignor that all members of \
+            the group support.",
         cure: "Add the group's assignor to partition.assignment.strategy, or stop all members before you start members \
             with the new assignor.",
     }
@@ -266,8 +266,8 @@ kinds! {
         title: "A controller has lost contact with the quorum leader",
         consequence: "Until this controller is back, the quorum can survive fewer controller failures.",
         cure: "Start this controller. If it is running, read its log, and check the network path to its controller \
-            port. If it has a new metadata disk and is listed as an observer, run milena metadata-quorum \
-            remove-controller and then add-controller.",
+            port. If its metadata disk was replaced and it is listed as an observer, make it a voter again. To do so, \
+            run milena metadata-quorum remove-controller, and then milena metadata-quorum add-controller.",
     }
     TOO_FEW_VOTERS "too-few-voters" Warning {
         title: "The cluster has fewer than three controllers",
@@ -306,24 +306,25 @@ kinds! {
             the beginning, or from a given offset.",
         cure: "Start the nodes that are down, or repair the network. Do not restart this broker: it cannot start \
             without a quorum. To keep serving offsets in a future outage, as Apache Kafka does, set \
-            unconfirmed.leader.reads.enable=true. An isolated broker may then return stale offsets, and consumers may \
-            process records twice.",
+            unconfirmed.leader.reads.enable=true. With that setting, an isolated broker may return stale offsets, and \
+            consumers may process records twice.",
     }
     ELECTION_WAITING "election-waiting" Error {
         title: "Partitions have no leader, because the election waits for an offline replica",
-        consequence: "These partitions are unavailable. The offline replica may have acknowledged records that no \
-            running replica has.",
-        cure: "Start the offline broker with all its disks. If you cannot, run the command below: for every partition \
-            without a leader, it elects the most up-to-date running replica. Records that only the offline replica has \
-            are then lost. If that replica returns later, it quarantines these records.",
+        consequence: "These partitions are unavailable. The offline replica may hold the only copy of records that \
+            were acknowledged to producers.",
+        cure: "Start the offline broker with all its disks. If you cannot, run the command below. For every partition \
+            without a leader, the command elects the most up-to-date running replica. Records that only the offline \
+            replica has are then lost. If that replica returns later, its broker moves these records out of the log \
+            into quarantine files, which milena storage aside lists.",
     }
     LOG_DIR_MISSING "log-dir-missing" Error {
         title: "Partitions have no leader, and their log dir is missing on a broker",
         consequence: "The partitions stay offline until the missing disk returns, because that disk may have the last \
             copy of their records.",
         cure: "Stop the broker, mount the disk, and start the broker again. If the disk is permanently lost, start all \
-            other replicas and run the command below. Use it only as a last resort: records that no running replica \
-            has are lost.",
+            other replicas and run the command below. The command is a last resort: records are lost unless a running \
+            replica has them.",
     }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",
@@ -418,9 +419,10 @@ kinds! {
     }
     RECORDS_ASIDE "records-aside" Note {
         title: "A log dir has quarantined records",
-        consequence: "The quarantined records use disk space, and consumers cannot read them. There may be no other \
-            copy of them.",
-        cure: "On the broker shown above, run milena storage aside to list, print or remove the quarantined records.",
+        consequence: "The broker took these records out of a partition's log, and keeps them in separate files. The \
+            records use disk space, and consumers cannot read them. There may be no other copy of them.",
+        cure: "On the broker shown above, run milena storage aside --config FILE to list the quarantined records. The \
+            same command can also print or remove them.",
     }
     THROTTLE_FORGOTTEN "throttle-forgotten" Warning {
         title: "Replication is throttled, but no reassignment is running",
@@ -428,7 +430,7 @@ kinds! {
         cure: "Remove the throttle.",
     }
     TRANSACTION_HANGING "transaction-hanging" Error {
-        title: "A transaction is hanging: it is open in a partition, but no coordinator knows it",
+        title: "A transaction is hanging: it is open in a partition, but unknown to the transaction coordinators",
         consequence: "Consumers with isolation.level=read_committed cannot read past the transaction's first offset. \
             Log compaction also stops at that offset.",
         cure: "Run the doctor again as a user with Describe on all transactional ids. Without that permission, a \
@@ -493,8 +495,9 @@ kinds! {
         title: "The bucket or directory for remote storage is missing, or is the wrong one",
         consequence: "Records in remote storage cannot be read, and new segments fill the local disks.",
         cure: "If remote storage is a directory, check that it is mounted. If the location in rsm.config.* is wrong, \
-            correct it and restart the broker. If nothing has been uploaded yet, create the bucket. If the location is \
-            right and only the marker object named above is missing, create that object with any content.",
+            correct it and restart the broker. If nothing has been uploaded yet, create the bucket. Brokers recognize \
+            their remote storage by a marker object. If the location is right and only that object (named above) is \
+            missing, create the object with any content.",
     }
     STORE_UNREACHABLE "store-unreachable" Error {
         title: "Remote storage does not respond",
@@ -509,7 +512,8 @@ kinds! {
             retrying.",
     }
     STORE_REMOVAL_PAUSED "store-removal-paused" Warning {
-        title: "Deletion from remote storage is paused, because the cluster metadata was recovered",
+        title: "Deletion from remote storage is paused, because the cluster metadata was recovered from a copy that \
+            may be outdated",
         consequence: "Remote storage keeps growing, because expired and deleted records stay there.",
         cure: "Check that no tiered topic is missing records, and that no other cluster with this cluster id uses the \
             same remote storage. Then resume deletion with the command below.",
@@ -517,26 +521,27 @@ kinds! {
     DEAD_LETTER_TOPIC_MISSING "dead-letter-topic-missing" Error {
         title: "The dead-letter topic of a share group does not exist",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. Delivery from the partition stops when the group is share.partition.max.record.locks offsets past \
-            such a record.",
+            topic. Such a record blocks its partition: the group receives a limited number of further records \
+            (share.partition.max.record.locks), and then delivery stops.",
         cure: "Create the topic, or correct errors.deadletterqueue.topic.name of the group. The broker keeps retrying.",
     }
     DEAD_LETTER_TOPIC_FORBIDDEN "dead-letter-topic-forbidden" Error {
         title: "A share group is not allowed to write to its dead-letter topic",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. Delivery from the partition stops when the group is share.partition.max.record.locks offsets past \
-            such a record.",
-        cure: "Check that the group is configured with the right topic. The topic's name must begin with \
-            errors.deadletterqueue.topic.name.prefix, the topic needs errors.deadletterqueue.group.enable=true, and \
-            the brokers' principal needs Write on the topic.",
+            topic. Such a record blocks its partition: the group receives a limited number of further records \
+            (share.partition.max.record.locks), and then delivery stops.",
+        cure: "Check that the group is configured with the right topic. The topic's name must begin with the value of \
+            errors.deadletterqueue.topic.name.prefix. The topic needs errors.deadletterqueue.group.enable=true. The \
+            brokers' principal needs Write on the topic.",
     }
     DEAD_LETTER_TOPIC_UNWRITABLE "dead-letter-topic-unwritable" Error {
         title: "Writes to the dead-letter topic of a share group fail",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. Delivery from the partition stops when the group is share.partition.max.record.locks offsets past \
-            such a record.",
-        cure: "Correct the error shown above: start the topic's brokers, free disk space on them, or raise the topic's \
-            max.message.bytes. A compacted topic rejects records without a key. The broker keeps retrying.",
+            topic. Such a record blocks its partition: the group receives a limited number of further records \
+            (share.partition.max.record.locks), and then delivery stops.",
+        cure: "Correct the error shown above. Depending on the error, start the dead-letter topic's brokers, free disk \
+            space on them, or raise that topic's max.message.bytes. A compacted topic rejects records without a key. \
+            The broker keeps retrying.",
     }
 }
 

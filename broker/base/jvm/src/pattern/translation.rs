@@ -295,9 +295,7 @@ impl<'a> Reader<'a> {
 
     fn reference(&self, number: usize) -> Outcome {
         if number > self.groups.len() || self.open.contains(&number) || self.flags.letters.ignores_case {
-            return Err(
-                "a backreference must follow the end of its group, and cannot be used in case-insensitive mode".into(),
-            );
+            return Err("a backreference must come after the group it refers to, and cannot be case-insensitive".into());
         }
         Ok(format!(r"(?:\{number})"))
     }

@@ -106,7 +106,10 @@ impl Options {
     fn keytab(&self) -> Result<Keytab, String> {
         match (self.file("keyTab"), self.principal.clone().filter(|principal| principal != "*")) {
             (Some(file), Some(principal)) => Ok(Keytab { file, principal }),
-            _ => Err("the login module needs useKeyTab=true, keyTab and the name of one principal".to_owned()),
+            _ => {
+                Err("the login module needs useKeyTab=true, keyTab=FILE and the name of one principal (not *)"
+                    .to_owned())
+            }
         }
     }
 }
@@ -122,7 +125,10 @@ fn check_jvm(jvm: &JvmOptions) -> Result<(), String> {
     let Some(path) = jvm.path(CONFIG_PROPERTY) else { return Ok(()) };
     std::fs::File::open(path).map_err(|error| format!("cannot read {path}: {error}"))?;
     if std::env::var_os(CONFIG_VARIABLE).is_none_or(|exported| exported != path) {
-        return Err(format!("-D{CONFIG_PROPERTY} has no effect on the Kerberos library: set {CONFIG_VARIABLE}={path}"));
+        return Err(format!(
+            "-D{CONFIG_PROPERTY} has no effect on the Kerberos library: set the environment variable \
+             {CONFIG_VARIABLE}={path}"
+        ));
     }
     Ok(())
 }

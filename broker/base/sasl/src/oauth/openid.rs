@@ -44,15 +44,15 @@ impl Expected<'_> {
         let jwt = Jwt::parse(token).map_err(|rejection| rejection.reason)?;
         KeySet::parse(key_set)?.verify(&jwt)?;
         if jwt.repeats_a_name() || jwt.header.get("crit").is_some() {
-            return Err("the token has a duplicate claim, or needs an unknown extension (header crit)");
+            return Err("the token has a duplicate claim, or its crit header requires an unsupported extension");
         }
         if jwt.claims["iss"] != self.issuer {
-            return Err("the token is from another issuer than the configured one");
+            return Err("the token is from another issuer: its iss claim does not match the configured issuer");
         }
         let has_other_audiences = jwt.claims["aud"].as_array().is_some_and(|all| all.len() > 1);
         let is_of_other_client = jwt.claims.get("azp").map_or(has_other_audiences, |party| party != self.client_id);
         if !jwt.contains("aud", self.client_id) || is_of_other_client {
-            return Err("the token is for another audience than this client id");
+            return Err("the token is for another audience: it was not issued for the configured client id");
         }
         if self.nonce.is_some_and(|nonce| jwt.claims["nonce"] != nonce) {
             return Err("the token has the nonce of another sign-in attempt");

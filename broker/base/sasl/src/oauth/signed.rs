@@ -66,7 +66,7 @@ impl Rules {
             return Err("the token has a duplicate claim".into());
         }
         if jwt.header.get("crit").is_some() {
-            return Err("the token needs an unknown extension (header crit)".into());
+            return Err("the token's crit header requires an unsupported extension".into());
         }
         if self.issuer.as_ref().is_some_and(|issuer| jwt.claims["iss"] != *issuer) {
             return Err("the token is from another issuer than sasl.oauthbearer.expected.issuer".into());

@@ -106,7 +106,7 @@ fn binary<'a>(bytes: &'a [u8], password: Option<&'a Secret>) -> Result<Content<'
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
     if !metadata.is_file() || !(1..=FILE_BYTES_MAX).contains(&metadata.len()) {
-        return Err(format!("it is not a regular file of 1 to {FILE_BYTES_MAX} bytes").into());
+        return Err(format!("the file is empty, larger than {FILE_BYTES_MAX} bytes, or not a regular file").into());
     }
     Ok(fs::read(path).map_err(|error| error.to_string())?)
 }

@@ -180,8 +180,8 @@ async fn reveal(visit: &Visit<'_>, workers: &Connect, connector: &Connector) -> 
     let statuses = [&connector.status].into_iter().chain(connector.tasks.values());
     if !is_distributed(visit, &statuses.map(|it| format!("://{}/", it.worker)).collect::<Vec<_>>()).await {
         return Err(
-            "The console cannot confirm that the worker runs in distributed mode. The worker is in no stable Connect \
-             group that you are authorized to describe.",
+            "The console cannot confirm that the worker runs in distributed mode. The worker may be standalone, its \
+             Connect group may be rebalancing, or you may not be authorized to describe that group.",
         );
     }
     workers.reveal(connector).await

@@ -85,7 +85,7 @@ async fn run_checks(client: &mut Client, scope: &Scope<'_>, report: &mut Report)
 
     report.add_outcome("quorum", quorum::examine(client, &layout).await);
     let ongoing = if report.findings.iter().any(|finding| finding.id == kinds::QUORUM_LOST.id) {
-        Err("the controllers have no majority".to_owned())
+        Err("the controller quorum has no working majority".to_owned())
     } else {
         within(SHORT, reassignments::ongoing(client)).await.map_err(|error| error.message)
     };
