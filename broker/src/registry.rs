@@ -130,8 +130,8 @@ fn listener_of_users(config: &ServerConfig) -> Result<String, String> {
     let chosen = named.filter(is_usable).min_by_key(|it| it.name == config.inter_broker_listener_name);
     chosen.map(|listener| listener.name.clone()).ok_or_else(|| {
         format!(
-            "the cluster is protected, so the schema registry needs a login: {LISTENER_NAME} must be a listener with \
-             SCRAM, PLAIN or OAUTHBEARER"
+            "the cluster uses authentication or an authorizer, so the schema registry needs a login: {LISTENER_NAME} \
+             must be a listener with SCRAM, PLAIN or OAUTHBEARER"
         )
     })
 }

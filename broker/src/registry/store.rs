@@ -189,8 +189,7 @@ impl Store {
             Appended::Committed(_) => {
                 let Call { caller: Caller { principal, host }, method, target, .. } = call;
                 let principal = principal.as_str().escape_debug().to_string();
-                tracing::info!(target: LOGGER, "{principal:.200} from host {host} changed the schema registry with \
-                    the request {method} {target:.400}");
+                tracing::info!(target: LOGGER, "{principal:.200} at {host} has changed the schemas: {method} {target:.400}");
                 Ok(Attempt::Answered(response))
             }
             Appended::Conflict => Ok(Attempt::Again),

@@ -94,7 +94,7 @@ pub enum Obstacle {
     NoLeader,
     /// No record needs to be given up.
     #[error(
-        "broker {0} is the leader and has the records that this replica is missing. To free disk space, lower the \
+        "broker {0} is in sync and has the records that this replica is missing. To free disk space, lower the \
         retention or delete records"
     )]
     LeaderHasThem(i32),
