@@ -316,7 +316,7 @@ kinds! {
         cure: "Start the offline broker with all its disks. If you cannot, run the command below. For every partition \
             without a leader, the command elects the most up-to-date running replica. Records that only the offline \
             replica has are then lost. If that replica returns later, its broker moves these records out of the log \
-            into quarantine files, which milena storage aside lists.",
+            into quarantine files. To list them, run \"milena storage aside\".",
     }
     LOG_DIR_MISSING "log-dir-missing" Error {
         title: "Partitions have no leader, and their log dir is missing on a broker",

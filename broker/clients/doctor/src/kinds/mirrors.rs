@@ -9,7 +9,7 @@ kinds! {
             producers.",
         cure: "If the cause is fixed, resume mirroring with the command below. Otherwise, replace --resume in that \
             command. Use --stop --force to keep the copied records and make the topic writable. Or use --recover to \
-            mirror the topic again; the old records go to quarantine files, which milena storage aside lists. Always \
+            mirror the topic again; the old records go to quarantine files (see \"milena storage aside\"). Always \
             keep --topics: without it, --stop --force cuts over every topic of the mirror.",
     }
     MIRROR_LATE_RECORDS "mirror-late-records" Error {

@@ -9,7 +9,7 @@ kinds! {
             right.",
         cure: "Print the listed offsets on each broker with milena dump-log, and decide which broker has the right \
             records. Pass that broker's id to milena verify --prefer. The other replicas then copy that broker's \
-            records. They move their own versions to quarantine files, which milena storage aside lists.",
+            records. They move their own versions to quarantine files. To list them, run \"milena storage aside\".",
     }
     PARTITION_DAMAGED "partition-damaged" Error {
         title: "A replica or a partition's remote storage is corrupt or incomplete, and is not repaired yet",

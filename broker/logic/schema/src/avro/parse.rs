@@ -105,7 +105,7 @@ impl Parser {
             Json::String(name) => return self.named(name, namespace),
             Json::Array(branches) => return self.union(branches, namespace),
             Json::Object(_) => text(json, "type")?,
-            _ => return Err(format!("{} is not a type", clipped(&json.to_string()))),
+            _ => return Err(format!("the JSON value {} is not a type", clipped(&json.to_string()))),
         };
         let mut node = match keyword {
             "record" | "error" | "enum" | "fixed" => return self.definition(json, keyword, namespace),

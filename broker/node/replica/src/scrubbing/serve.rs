@@ -49,7 +49,7 @@ impl Scrubber {
         } else {
             self.ask_other(broker, place, ask).await
         };
-        reply.map_err(|reason| format!("broker {broker}: {reason}"))
+        reply.map_err(|reason| format!("a request to broker {broker} failed: {reason}"))
     }
 
     /// Has a broker do a job, however long that takes. Cancel-safe: a digest stops, and a repair goes on.
