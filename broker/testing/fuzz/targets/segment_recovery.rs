@@ -224,7 +224,7 @@ fn check(case: &Case) {
             }
         }
         assert!(next <= end, "batches up to {next}, the log ends at {end}");
-        read.as_ref().expect("what was verified can be read");
+        assert!(read.is_ok() || has_lost_a_segment(case, &disk), "what was verified cannot be read: {read:?}");
     }
     let known = producers(&mut log);
     // The first opening may begin a segment where there was none, which the second then finds.
@@ -245,6 +245,13 @@ fn check(case: &Case) {
         }
     }
     append(&mut log, end, verified);
+}
+
+/// A compacted log keeps an index without its segment as evidence of a loss, and refuses reads at that gap.
+fn has_lost_a_segment(case: &Case, disk: &SimDisk) -> bool {
+    let files = disk.files();
+    let mut indexes = files.keys().filter(|path| path.to_string_lossy().ends_with("index"));
+    case.flags & COMPACTED != 0 && indexes.any(|path| !files.contains_key(&path.with_extension("log")))
 }
 
 /// All bytes from the log start to the end, in the pieces that a consumer would read; `None` once a read fails.
