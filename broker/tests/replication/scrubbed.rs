@@ -419,7 +419,7 @@ fn an_old_replica_is_kept_if_the_leader_has_given_up_its_oldest_segment() {
     cluster.until_in_sync(&[1, 3]);
 
     cluster.signal_all("CONT", &[2]);
-    cluster.until_printed(2, "after the reassignment: the partition has lost the offsets 0");
+    cluster.until_printed(2, "-stray): the partition has lost the offsets 0");
     assert_eq!(cluster.lying_in(2, "-stray").len(), 1);
 }
 

@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn a_copy_from_an_earlier_cut_over_does_not_count() {
         let stored = MirroredPartition { stop_offset: Some(9), ..MirroredPartition::default() };
-        assert!(compare(&copy(&[[5; 3]]), &[(Some(12), stored)]).unwrap_err().contains("older"));
+        assert!(compare(&copy(&[[5; 3]]), &[(Some(12), stored)]).unwrap_err().contains("has newer records"));
         let follows = |(stop, at_ms)| follows_back(&copy(&[[5; 3]]), 0, stop, Some(at_ms));
         assert_eq!([(9, 0), (5, 200), (5, 50), (3, 200)].map(follows), [false, false, true, true]);
     }

@@ -98,7 +98,7 @@ fn each_failure_of_sasl_is_named_by_both_sides() {
     check(&nodes.address(1), &plain("right"), "sasl-not-offered", &nodes.address(1));
 
     let diagnosis = until_findings(&nodes.address(1), &["clients-refused"]);
-    assert_evidence(&diagnosis, "clients-refused", "on SECURE");
+    assert_evidence(&diagnosis, "clients-refused", "on listener SECURE");
     assert_eq!(diagnosis.exit_code(), 0);
     assert!(!format!("{diagnosis:?}").contains("mistyped"));
 }
