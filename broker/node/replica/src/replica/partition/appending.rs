@@ -1,0 +1,161 @@
+//! A leader's appends, and what follows every append.
+
+use bytes::BytesMut;
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::error::{DiskError, UnexpectedAppendOffset};
+use milena_storage::{
+    AppendError, AppendInfo, AppendOrigin, Log, Prepared, TransactionalWriter, Verification, VerificationGuard,
+};
+use tokio::sync::MutexGuard;
+
+use super::{AppendFailure, Appended, Partition, Refusal};
+use crate::metrics::traffic::Counted;
+
+impl Partition {
+    /// Appends records as the leader. The acknowledgement may have to wait: see [`Appended::wait`].
+    ///
+    /// Not cancel-safe in the sense of HTTP handlers: a dropped call may still have appended.
+    pub async fn append(
+        &self,
+        records: BytesMut,
+        origin: AppendOrigin,
+        acks: i16,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(None, None, records, origin, acks, now).await
+    }
+
+    /// Appends a coordinator's records, for all in-sync replicas, if this is still the leadership under which it decided them.
+    pub async fn append_in_term(
+        &self,
+        leader_epoch: LeaderEpoch,
+        records: BytesMut,
+        origin: AppendOrigin,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(Some(leader_epoch), None, records, origin, -1, now).await
+    }
+
+    /// Appends a client's batch for all in-sync replicas, if the log ends at the offset `at` in this leader epoch.
+    ///
+    /// # Errors
+    /// `UnexpectedAppendOffset` if it ends elsewhere; otherwise as [`Partition::append_in_term`].
+    pub async fn append_at(
+        &self,
+        leader_epoch: LeaderEpoch,
+        at: Offset,
+        records: BytesMut,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.append_in(Some(leader_epoch), Some(at), records, AppendOrigin::Client, -1, now).await
+    }
+
+    /// Whether the coordinator must be asked before a transactional batch is appended: see [`Log::begin_verification`].
+    pub async fn begin_verification(
+        &self,
+        writer: TransactionalWriter,
+        kind: Verification,
+        now: Timestamp,
+    ) -> Result<Option<VerificationGuard>, AppendFailure> {
+        let mut log = self.lock_while_leading().await?;
+        self.check_leader(-1)?;
+        self.admit(&log, || Some(writer), now)?;
+        Ok(log.begin_verification(writer, kind, now).map_err(AppendError::Producer)?)
+    }
+
+    async fn append_in(
+        &self,
+        term: Option<LeaderEpoch>,
+        at: Option<Offset>,
+        records: BytesMut,
+        origin: AppendOrigin,
+        acks: i16,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        self.count(Counted::ProduceRequests, 1);
+        // Without the append lock, so that other producers can append at the same time. Errors of the batch are answered
+        // after those of the partition, by `Log::append_prepared`.
+        let prepared =
+            self.checks.run(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
+        let mut locked = self.lock_to_append(term, acks).await;
+        if matches!(locked, Err(Refusal::NotLeader)) || self.host.mandate.has_lapsed() {
+            drop(locked);
+            Box::pin(self.host.mandate.renewed()).await;
+            Box::pin(self.host.handovers.finished()).await;
+            // This broker may be the next leader. It must not refuse this batch and then accept the one after it.
+            locked = self.lock_to_append(term, acks).await;
+        }
+        let (mut log, leader_epoch) = locked?;
+        self.admit(&log, || prepared.writer(), now)?;
+        if let Some(writer) = prepared.writer() {
+            let monotonic = || self.host.with_context(|context| context.now);
+            self.core.lock().check_sequence(writer, || log.last_sequence(writer.producer_id), monotonic)?;
+        }
+        if let Some(first_offset) = at.filter(|at| *at != log.log_end_offset()) {
+            let unexpected = UnexpectedAppendOffset { first_offset, log_end_offset: log.log_end_offset() };
+            return Err(AppendError::from(unexpected).into());
+        }
+
+        let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
+        let info = self.on_appended(&mut log, result)?;
+        let wait = self.core.lock().acknowledgement(acks, info.last_offset + 1);
+        drop(log);
+
+        if !info.duplicate {
+            self.count(Counted::MessagesIn, info.records as u64);
+            self.count(Counted::BytesIn, info.bytes as u64);
+        }
+        Ok(Appended { info, wait: wait.and_then(|wait| self.until(wait)) })
+    }
+
+    /// The append lock, and the leader epoch in which records may be appended.
+    pub(super) async fn lock_to_append(
+        &self,
+        term: Option<LeaderEpoch>,
+        acks: i16,
+    ) -> Result<(MutexGuard<'_, Log>, LeaderEpoch), Refusal> {
+        let log = self.lock_while_leading().await?;
+        if self.is_offline() {
+            return Err(Refusal::Offline);
+        }
+        let leader_epoch = self.core.lock().check_append(term, acks)?;
+        Ok((log, leader_epoch))
+    }
+
+    pub(super) fn on_appended(
+        &self,
+        log: &mut Log,
+        result: Result<AppendInfo, AppendError>,
+    ) -> Result<AppendInfo, AppendError> {
+        match &result {
+            Ok(info) if !info.duplicate => self.note_room(),
+            Err(AppendError::DiskFull(error)) => self.note_full(error),
+            Err(AppendError::Corrupt(damage)) => _ = self.on_damage(damage),
+            _ => {}
+        }
+        self.on_log_changed(log);
+        self.request_write_back(log);
+        result.and_then(|info| if self.has_failed_alone() { Err(AppendError::Offline) } else { Ok(info) })
+    }
+
+    pub(super) fn note_full(&self, error: &DiskError) {
+        if self.directory().health.note_full() {
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "No disk space left for {}. Produce requests are rejected until space is freed; other requests are \
+                 still served: {error}",
+                self.topic_partition
+            );
+        }
+    }
+
+    pub(super) fn note_room(&self) {
+        if self.directory().health.note_room() {
+            let name = &self.topic_partition;
+            tracing::info!(
+                target: "kafka.log.LogManager",
+                "Disk space is available for {name} again: produce requests are accepted"
+            );
+        }
+    }
+}
