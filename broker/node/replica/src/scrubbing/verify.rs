@@ -1,6 +1,6 @@
 //! A leader's pass over a partition: it compares the in-sync replicas, has them repaired, and checks the tier.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -40,6 +40,8 @@ struct Pass<'a> {
     is_first_preferred: bool,
     /// See [`Pass::differing_in`].
     differing: BTreeSet<i32>,
+    /// The corruption that the last comparison found on each broker, until that broker reports a repair.
+    corrupt: BTreeMap<i32, String>,
     /// Why the preferred replica has given nothing up. It matters only if the replicas do not end equal.
     refusal: Option<String>,
     verification: Verification,
@@ -211,6 +213,7 @@ impl<'a> Pass<'a> {
             urgency,
             is_first_preferred: first.is_some(),
             differing: BTreeSet::new(),
+            corrupt: BTreeMap::new(),
             refusal: None,
             verification,
         };
@@ -266,16 +269,14 @@ impl<'a> Pass<'a> {
             Comparison { place, parties: &parties, offsets: window.clone(), is_compacted, urgency: self.urgency };
         for healings in 0.. {
             let mut differing = Vec::new();
-            let (verdict, mut findings, jobs) = match self.scrubber.compare(&comparison).await? {
+            let outcome = self.scrubber.compare(&comparison).await?;
+            self.note_corruption(&outcome);
+            let (verdict, mut findings, jobs) = match outcome {
                 Outcome::Equal => break,
-                Outcome::Damaged(damage) => {
-                    let damaged = self
-                        .brokers
-                        .iter()
-                        .zip(&damage)
-                        .filter_map(|(broker, damage)| Some((*broker, damage.first()?)));
+                Outcome::Damaged(_) => {
+                    let damaged = self.corrupt.iter();
                     let (findings, jobs) =
-                        damaged.map(|(id, it)| (format!("Broker {id}: {}", it.reason), (id, Job::Heal))).unzip();
+                        damaged.map(|(id, reason)| (format!("Broker {id}: {reason}"), (*id, Job::Heal))).unzip();
                     (Verdict::Damaged, findings, jobs)
                 }
                 Outcome::Different(difference) => {
@@ -295,7 +296,19 @@ impl<'a> Pass<'a> {
                 break;
             }
         }
+        self.corrupt.clear();
         Ok(())
+    }
+
+    /// A replica may repair itself before this pass asks it to. The pass reports that corruption, too.
+    fn note_corruption(&mut self, outcome: &Outcome) {
+        let damage = if let Outcome::Damaged(damage) = outcome { &damage[..] } else { &[] };
+        let found = self.brokers.iter().zip(damage).filter_map(|(id, it)| Some((*id, it.first()?.reason.clone())));
+        let before = std::mem::replace(&mut self.corrupt, found.collect());
+        for (id, reason) in before.into_iter().filter(|(id, _)| !self.corrupt.contains_key(id)) {
+            let repair = format!("The replica on broker {id} is intact again. The corruption was: {reason}");
+            self.verification.repairs.push(repair);
+        }
     }
 
     /// A gap shows which replica is wrong. Otherwise the first one is the measure, but differs itself unless another one agrees.
@@ -372,6 +385,9 @@ impl<'a> Pass<'a> {
             match self.scrubber.run_job(broker, self.partition.place(), job).await {
                 Ok(Answer::Done(repairs)) => {
                     has_changed |= needs_no_repair || !repairs.is_empty();
+                    if !repairs.is_empty() {
+                        self.corrupt.remove(&broker);
+                    }
                     self.verification.repairs.extend(repairs.into_iter().take(FINDINGS_MAX));
                 }
                 Ok(_) => {}
