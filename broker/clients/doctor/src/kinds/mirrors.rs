@@ -7,10 +7,10 @@ kinds! {
         title: "Mirroring of a topic has failed",
         consequence: "No more records are copied. The mirrored topic in this cluster keeps its records, and rejects \
             producers.",
-        cure: "If the cause is fixed, resume mirroring with the command below. Otherwise, replace --resume in that \
-            command. Use --stop --force to keep the copied records and make the topic writable. Or use --recover to \
-            mirror the topic again; the old records go to quarantine files (see \"milena storage aside\"). Always \
-            keep --topics: without it, --stop --force cuts over every topic of the mirror.",
+        cure: "If the cause is fixed, resume mirroring with the command below. Otherwise, you have two choices. To \
+            keep the copied records and make the topic writable, replace --resume with --stop --force. To copy the \
+            topic again, replace --resume with --recover; the old records go to quarantine files (see \"milena storage \
+            aside\"). Always keep --topics: without it, --stop --force cuts over every topic of the mirror.",
     }
     MIRROR_LATE_RECORDS "mirror-late-records" Error {
         title: "The source cluster received records after the cutover",
@@ -43,18 +43,18 @@ kinds! {
     MIRROR_STOPPING "mirror-stopping" Warning {
         title: "A cutover has started, but has not finished",
         consequence: "Producers to these topics get a retriable error, and fail after their delivery.timeout.ms.",
-        cure: "Run the command below, unless it is still running. It continues the cutover, and prints what the \
-            cutover is waiting for. To cancel the cutover, replace --stop with --resume. If the topic is shown above \
-            as \"STOPPING and ending\", it is too late to cancel.",
+        cure: "Run the command below, unless that command is already running. It continues the cutover, and prints \
+            what the cutover is waiting for. To cancel the cutover, replace --stop with --resume. You cannot cancel if \
+            the topic is shown above as \"STOPPING and ending\".",
     }
     MIRROR_PAUSED "mirror-paused" Note {
         title: "Mirroring of a topic is paused",
         consequence: "The mirrored topic falls behind its source. Mirroring fails if retention at the source deletes \
             records that are not copied yet.",
-        cure: "Resume mirroring, unless you need records that the source cluster has deleted. After you resume, this \
-            cluster deletes those records too. To keep them, cut the topic over: in the command below, replace \
-            --verify with --stop --force. Always keep --topics: without it, --stop --force cuts over every topic of \
-            the mirror.",
+        cure: "To resume mirroring, run the command below with --resume instead of --verify. This cluster then deletes \
+            the records that the source cluster has deleted. If you need those records, use --stop --force instead: it \
+            ends mirroring and makes the topic writable (a cutover). Always keep --topics: without it, --stop --force \
+            cuts over every topic of the mirror.",
     }
     MIRROR_NOT_SEEN "mirror-not-seen" Note {
         title: "A mirror could not compare some group offsets, configs or ACLs with the source cluster",
