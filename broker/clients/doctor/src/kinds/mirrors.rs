@@ -51,10 +51,10 @@ kinds! {
         title: "Mirroring of a topic is paused",
         consequence: "The mirrored topic falls behind its source. Mirroring fails if retention at the source deletes \
             records that are not copied yet.",
-        cure: "To resume mirroring, run the command below with --resume instead of --verify. This cluster then deletes \
-            the records that the source cluster has deleted. If you need those records, use --stop --force instead: it \
-            ends mirroring and makes the topic writable (a cutover). Always keep --topics: without it, --stop --force \
-            cuts over every topic of the mirror.",
+        cure: "When you resume mirroring, this cluster deletes the records that the source cluster has deleted. If you \
+            do not need those records, run the command below with --resume instead of --verify. To keep them, use \
+            --stop --force instead: it ends mirroring and makes the topic writable (a cutover). Always keep --topics: \
+            without it, --stop --force cuts over every topic of the mirror.",
     }
     MIRROR_NOT_SEEN "mirror-not-seen" Note {
         title: "A mirror could not compare some group offsets, configs or ACLs with the source cluster",
