@@ -175,8 +175,8 @@ async fn cancel(client: &mut Client, partitions: &[TopicPartition]) -> Result<()
         return Ok(());
     }
     Err(refusal(format!(
-        "No old replica of {} is in sync, so cancelling the move could lose records. Start a broker with an old replica, \
-         or choose other replicas with milena reassign-partitions.",
+        "No old replica of {} is in sync, so the move was not cancelled: that could lose records. Start a broker that \
+         had a replica before the move, or choose other replicas with milena reassign-partitions.",
         some(&unclean)
     )))
 }

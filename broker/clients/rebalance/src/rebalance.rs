@@ -40,7 +40,8 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
             (State::Down, count) => {
                 let replicas = counted(count, "replica");
                 return Err(refusal(format!(
-                    "Broker {id} is down, and has {replicas}. Start it, or run: milena decommission {id}"
+                    "Broker {id} is down, and has {replicas}. Start it before you rebalance. If it is gone for good, \
+                     run: milena decommission {id}"
                 )));
             }
             (State::Cordoned, _) => {

@@ -7,19 +7,18 @@ kinds! {
         title: "The replicas of a partition have different records",
         consequence: "Consumers get different records after a leader change. Milena cannot tell which replica is \
             right.",
-        cure: "Print the listed offsets on each broker with milena dump-log, and decide which broker has the right \
-            records. Pass that broker's id to milena verify --prefer. The other replicas then copy that broker's \
-            records. They move their own versions to quarantine files. To list them, run \"milena storage aside\".",
+        cure: "On each broker, print the records at the offsets above with milena dump-log, and decide which broker is \
+            right. Pass that broker's id to milena verify --prefer. The other replicas then copy its records, and move \
+            their own to quarantine files. The command \"milena storage aside\" lists these files.",
     }
     PARTITION_DAMAGED "partition-damaged" Error {
         title: "A replica or a partition's remote storage is corrupt or incomplete, and is not repaired yet",
         consequence: "The affected records have fewer intact copies, or none. A replica goes offline when a read \
             reaches the corrupt data.",
-        cure: "Correct the cause shown above: start the other replicas, or free disk space. The repair then runs \
-            automatically. Restore any objects that are missing from remote storage. If no replica is intact, see \
-            docs/scrubbing.md for two last resorts. If the topic is compacted or its oldest segments are lost, use \
-            milena verify with --prefer. In other cases with no intact replica, stop the broker and run milena \
-            repair.",
+        cure: "Correct the cause shown above. A replica is repaired automatically once an intact replica is online and \
+            there is enough disk space. Restore any objects that are missing from remote storage. If no replica is \
+            intact, read docs/scrubbing.md before you use a last resort: milena verify --prefer for a compacted topic \
+            or lost oldest segments, otherwise milena repair on the stopped broker.",
     }
     DISK_NEEDS_REPAIRS "disk-needs-repairs" Warning {
         title: "A disk keeps corrupting records",
@@ -31,8 +30,8 @@ kinds! {
         title: "A broker still keeps the old log of a replica that was reassigned or replaced with a fresh copy",
         consequence: "The old log is quarantined: it stays on disk, but consumers cannot read it. It uses disk space, \
             and may have the last copy of some records.",
-        cure: "Run milena verify on the partition. On the broker shown above, run milena storage aside to inspect the \
-            records of the old log. Then export or remove the old log.",
+        cure: "Check the partition's current replicas with milena verify. On the broker shown above, inspect the old \
+            log with the command \"milena storage aside\". Then export or remove the old log.",
     }
     OLD_LOG_UNVERIFIED "old-log-unverified" Note {
         title: "A broker cannot yet delete its old log of a partition that was reassigned",
@@ -45,12 +44,12 @@ kinds! {
         title: "Corruption was repaired in the last 30 days",
         consequence: "No records were lost. The corrupt data was moved out of the log into quarantine files on the \
             broker.",
-        cure: "Remove the quarantined data with milena storage aside when you no longer need it.",
+        cure: "When you no longer need the quarantine files, remove them with the command \"milena storage aside\".",
     }
     NOT_VERIFIED "not-verified" Note {
         title: "The last scrub (integrity check) of a partition could not verify all replicas",
         consequence: "Corruption or differences between replicas may go unnoticed. The partition's leader retries the \
             check.",
-        cure: "Correct the cause shown above, and verify the partition.",
+        cure: "Correct the cause shown above. Then check the partition again with milena verify.",
     }
 }

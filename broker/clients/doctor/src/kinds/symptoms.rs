@@ -7,8 +7,8 @@ kinds! {
         title: "Members are repeatedly removed from a group",
         consequence: "The group rebalances each time, and reprocesses the records whose offsets the removed member \
             could not commit.",
-        cure: "The members exceed max.poll.interval.ms between two polls, or pause for longer than their session \
-            timeout. Raise max.poll.interval.ms or the session timeout, or lower max.poll.records.",
+        cure: "If the consumers take too long between two polls, raise max.poll.interval.ms or lower max.poll.records. \
+            If they miss heartbeats, raise their session timeout.",
     }
     GROUP_BEHIND_TRANSACTION "group-behind-transaction" Warning {
         title: "A group is blocked by an open transaction",

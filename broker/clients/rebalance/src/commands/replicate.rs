@@ -60,7 +60,7 @@ impl Replicate {
             let alive = layout.brokers.len();
             if alive < factor {
                 return Err(refusal(format!(
-                    "{factor} replicas need {factor} brokers, but the cluster has {alive} running"
+                    "a replication factor of {factor} needs {factor} running brokers, but the cluster has only {alive}"
                 )));
             }
 

@@ -184,7 +184,9 @@ async fn delete(session: &mut Session<'_>) -> Result<(), Error> {
 async fn change(session: &mut Session<'_>, change: Change, verb: &str) -> Result<(), Error> {
     let topics = session.change(change).await?;
     if topics.is_empty() {
-        return Err(refusal("Nothing was changed: mirroring of the matching topics is STOPPED or FAILED."));
+        return Err(refusal(
+            "Nothing was changed: the matching topics are not being mirrored (state STOPPED or FAILED).",
+        ));
     }
     session.say(section(&format!("{verb} {}:", counted(topics.len(), "topic")), topics));
     Ok(())
@@ -218,7 +220,10 @@ async fn start(session: &mut Session<'_>, exclude: &Patterns) -> Result<(), Erro
     let refused = refused.chain(mirror.diverged.iter().map(|diverged| &*diverged.topic));
     let refused: BTreeSet<&str> = refused.filter(|name| !exclude.matches(name)).collect();
     if !refused.is_empty() {
-        return Err(refusal(format!("Could not start to mirror {}.", counted(refused.len(), "topic"))));
+        return Err(refusal(format!(
+            "Could not start to mirror {}. See the errors above.",
+            counted(refused.len(), "topic")
+        )));
     }
     if failure.is_some() && mirrored.is_empty() {
         return Err(refusal(

@@ -69,8 +69,8 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
     let is_tiered = |topic: &&Doomed| topic.was_own && tiered.iter().any(|(it, _)| it.topic == topic.name);
     if let Some(topic) = topics.iter().find(is_tiered).filter(|_| !options.has("force")) {
         return Err(refusal(format!(
-            "Nothing was deleted: remote storage may contain the only copies of records of {}. Save them with a \
-             consumer, then add --force to delete the topic anyway.",
+            "Nothing was deleted: remote storage may contain the only copies of some records of topic {}, and \
+             --recover would delete them. Save them with a consumer, then run --recover again with --force.",
             topic.name
         )));
     }
@@ -252,8 +252,8 @@ async fn close_diverged(session: &mut Session<'_>, topics: &[Doomed]) -> Result<
         let Some(waiting) = topics.iter().find(|topic| !ready.contains(&*topic.name)) else { return Ok(()) };
         if Instant::now() >= give_up {
             return Err(refusal(format!(
-                "Timed out waiting for all partition leaders of topic {} to report the mirror state FAILED. Nothing \
-                 was deleted; run --recover again.",
+                "Timed out waiting for the partition leaders of topic {} to confirm that its mirroring has failed. \
+                 Recovery cannot start before they do. Nothing was deleted; run --recover again.",
                 waiting.name
             )));
         }
@@ -276,7 +276,10 @@ async fn check_result(session: &mut Session<'_>, topics: &[Doomed]) -> Result<()
         .collect();
     if !refused.is_empty() {
         session.say(problems(&mirror));
-        return Err(refusal(format!("Could not start to mirror {}.", counted(refused.len(), "topic"))));
+        return Err(refusal(format!(
+            "Could not start to mirror {}. See the errors above.",
+            counted(refused.len(), "topic")
+        )));
     }
     session.say(missing.iter().map(|name| {
         format!("{name} is not mirrored now. Mirroring starts when the topic appears in the source cluster's metadata.")

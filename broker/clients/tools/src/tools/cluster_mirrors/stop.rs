@@ -201,9 +201,7 @@ fn given_up(reason: &str, topics: &[Topic]) -> Error {
         _ => format!(" Still STOPPING: {}; use --resume to return to mirroring.", counted(stopping, "topic")),
     };
     let reason = reason.trim_end_matches('.');
-    refusal(format!(
-        "The cutover cannot continue. {reason}. Fix the cause and run --stop again, or run it for other topics.{others}"
-    ))
+    refusal(format!("The cutover cannot continue. {reason}. Once this is resolved, run --stop again.{others}"))
 }
 
 /// What an operator must know before the topics take writes.

@@ -87,12 +87,12 @@ async fn connect(mirror: &Mirror, config: Option<BTreeMap<String, String>>) -> R
     let mut source = Client::new(Settings::read(&config)?, servers, Servers::Brokers, warn);
 
     let id = source.operation("describeCluster", async |client| Ok(client.cluster().await?.id.clone())).await;
-    let id = id.map_err(|error| refusal(format!("The source cannot be read: {error}")))?.unwrap_or_default();
+    let id = id.map_err(|error| refusal(format!("Cannot query the source cluster: {error}")))?.unwrap_or_default();
     if id != mirror.source_cluster_id {
         let wanted = &mirror.source_cluster_id;
         return Err(refusal(format!(
-            "The cluster at the source's address has the id {id}, but the mirror's source cluster has the id \
-             {wanted}."
+            "bootstrap.servers in the mirror config points to the wrong cluster: its id is {id}, but the mirror's \
+             source cluster has the id {wanted}."
         )));
     }
     Ok(source)
