@@ -46,7 +46,7 @@ type Properties = BTreeMap<String, String>;
 
 /// A file with options cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cannot read the file of the JVM option {option}: {reason}")]
+#[error("cannot read the file named by the JVM option {option}: {reason}")]
 pub struct OptionsError {
     option: String,
     reason: String,

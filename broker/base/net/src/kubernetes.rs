@@ -157,7 +157,7 @@ fn origin(host: &str, port: &str) -> Result<String, String> {
     match host.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
         Ok(address) => Ok(format!("https://[{address}]:{port}")),
         Err(_) if milena_jvm::percent::encode(host) == host => Ok(format!("https://{host}:{port}")),
-        Err(_) => Err(format!("KUBERNETES_SERVICE_HOST={host} is not a host")),
+        Err(_) => Err(format!("KUBERNETES_SERVICE_HOST={host} is not a host name or IP address")),
     }
 }
 

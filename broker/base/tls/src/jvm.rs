@@ -168,13 +168,17 @@ impl Settings {
                 if !is_unused(&words) =>
             {
                 return Err(format!(
-                    "\"{item}\" in {property} (file of -Djava.security.properties) is not supported: Milena cannot \
+                    "\"{item}\" in {property} (in the -Djava.security.properties file) is not supported: Milena cannot \
                      enforce this restriction"
                 )
                 .into());
             }
             _ if property.starts_with("security.provider.") && upper.contains("FIPS") => {
-                return Err(format!("{property} of -Djava.security.properties is not supported: {NO_FIPS}").into());
+                return Err(format!(
+                    "{property} in the -Djava.security.properties file is not supported: it names a \
+                    FIPS provider, and {NO_FIPS}"
+                )
+                .into());
             }
             _ => {}
         }
@@ -213,7 +217,7 @@ impl Settings {
     }
 }
 
-const NO_FIPS: &str = "this program has no FIPS mode";
+const NO_FIPS: &str = "Milena has no FIPS mode. Remove the setting only if you do not need FIPS";
 
 fn check_implementations(keys: &BTreeMap<String, String>, jvm: &JvmOptions) -> Result<(), Error> {
     for (key, known) in IMPLEMENTATIONS {

@@ -6,7 +6,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The connect string cannot be read.
-    #[error("\"{0}\" is not of the form host:port,host:port/chroot")]
+    #[error("the ZooKeeper connect string \"{0}\" is not of the form host:port,host:port/chroot")]
     ConnectString(String),
     /// No server opened a session. The text names each one with its reason.
     #[error("ZooKeeper does not respond at {0}")]
@@ -18,7 +18,7 @@ pub enum Error {
     #[error("the connection to ZooKeeper was lost: {0}")]
     Broken(#[from] io::Error),
     /// A file of the local roster cannot be written.
-    #[error("the local roster (the file that replaces ZooKeeper and lists the nodes) cannot be written: {0}")]
+    #[error("cannot write the local file that lists the nodes in place of ZooKeeper: {0}")]
     Local(io::Error),
     /// The ensemble answered with an error.
     #[error("ZooKeeper rejected a request for {path}: {reason}")]

@@ -101,7 +101,7 @@ impl MeetingPoint {
                 return Err(Error::KafkaRuns { ensemble: self.ensemble.to_string(), ids });
             }
             if !std::mem::replace(&mut has_said, true) {
-                tracing::info!("Waiting up to {patience:?} for Apache Kafka brokers to leave ZooKeeper: {ids}");
+                tracing::info!("Waiting up to {patience:?} for these Apache Kafka brokers to leave ZooKeeper: {ids}");
             }
             sleep(LOOK_AGAIN).await;
         }

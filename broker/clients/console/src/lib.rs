@@ -105,12 +105,15 @@ pub fn start(keys: &Keys, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result
 
 fn serve(keys: &Keys, entry: Entry, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
     if cluster.schemas.as_ref().is_some_and(|schemas| schemas.inherits_login) && !matches!(entry, Entry::Login(_)) {
-        return Err(refusal("basic.auth.credentials.source=SASL_INHERIT needs a console with a login"));
+        return Err(refusal(
+            "basic.auth.credentials.source=SASL_INHERIT sends each user's login to the schema registry, \
+            but this console does not ask users to log in",
+        ));
     }
     let mut policy = Policy::new(keys, entry).map_err(refusal)?;
     let tls = tls.filter(|tls| policy.listener.secure && tls.settings().has_keystore());
     if policy.listener.secure && tls.is_none() {
-        return Err(refusal("an https console.listener needs a keystore in the ssl.* keys"));
+        return Err(refusal("console.listener uses https, so it needs a keystore in the ssl.* settings"));
     }
 
     let bound = Bound::new(&policy.listener.host, policy.listener.port, tls)?;

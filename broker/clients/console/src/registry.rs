@@ -51,8 +51,8 @@ impl Schemas {
         properties.retain(|key, _| !inherits_login || key != CREDENTIALS_SOURCE);
         let registry = Registry::under(&properties, jvm).map_err(|error| error.message)?;
         if inherits_login && registry.as_ref().is_some_and(|registry| !registry.is_private()) {
-            return Err("passwords would cross the network unencrypted: SASL_INHERIT needs https or a loopback \
-                        address in schema.registry.url"
+            return Err("passwords would cross the network unencrypted: basic.auth.credentials.source=SASL_INHERIT \
+                        needs https or a loopback address in schema.registry.url"
                 .to_owned());
         }
         let allows_changes =

@@ -76,6 +76,6 @@ pub(crate) fn check_keys(properties: &Properties, prefix: &str, known: &[&str]) 
     let mut names = properties.keys().filter_map(|key| key.strip_prefix(prefix));
     let unknown = names.find(|name| !known.contains(name) && !name.starts_with("ssl."));
     unknown.map_or(Ok(()), |name| {
-        Err(format!("{prefix}{name} is unknown; {prefix} may be followed by {}", known.join(", ")))
+        Err(format!("{prefix}{name} is unknown. The valid {prefix}* settings are {} and ssl.*", known.join(", ")))
     })
 }

@@ -88,8 +88,9 @@ kinds! {
     TLS_REFUSED "tls-refused" Error {
         title: "The TLS handshake fails",
         consequence: "The client cannot connect.",
-        cure: "If the broker sends an alert about a certificate, give the client a certificate (ssl.keystore.location) \
-            that the broker trusts. Otherwise compare the ssl.* settings of the client and the broker.",
+        cure: "If the error above is a TLS alert about a certificate, give the client a certificate \
+            (ssl.keystore.location) that the broker trusts. Otherwise compare the ssl.* settings of the client and the \
+            broker.",
     }
     SASL_REQUIRED "sasl-required" Error {
         title: "The port expects SASL, but the client does not authenticate",
@@ -133,8 +134,8 @@ kinds! {
     ADVERTISED_TWICE "advertised-twice" Error {
         title: "Several brokers advertise the same address",
         consequence: "Requests reach the wrong broker, and fail with NOT_LEADER_OR_FOLLOWER.",
-        cure: "Give each broker its own host or port in advertised.listeners. A load balancer can serve only as \
-            a bootstrap server.",
+        cure: "Give each broker its own host or port in advertised.listeners. Use a shared load balancer address only \
+            in bootstrap.servers.",
     }
     ADVERTISED_WRONG_BROKER "advertised-wrong-broker" Error {
         title: "The address of a broker leads to another broker",
@@ -165,12 +166,12 @@ kinds! {
     TOPIC_NOT_READABLE "topic-not-readable" Warning {
         title: "This client is not authorized to read the topic",
         consequence: "A consumer fails with TOPIC_AUTHORIZATION_FAILED.",
-        cure: "If the client consumes, allow Read on the topic as an administrator.",
+        cure: "If the client consumes, ask an administrator to allow Read on the topic.",
     }
     TOPIC_NOT_WRITABLE "topic-not-writable" Warning {
         title: "This client is not authorized to write to the topic",
         consequence: "A producer fails with TOPIC_AUTHORIZATION_FAILED.",
-        cure: "If the client produces, allow Write on the topic as an administrator.",
+        cure: "If the client produces, ask an administrator to allow Write on the topic.",
     }
     GROUP_DENIED "group-denied" Error {
         title: "This client is not authorized to use the group",
@@ -235,7 +236,7 @@ kinds! {
             work, add partitions to the topic.",
     }
     GROUP_STARTS_AT_END "group-starts-at-end" Note {
-        title: "The group will start at the end of the topic",
+        title: "The group will start reading at the end of the topic",
         consequence: "The group's consumers skip the records that are already in the topic.",
         cure: "To read the topic's existing records, set auto.offset.reset=earliest in the client, or reset the \
             group's offsets.",
@@ -256,9 +257,9 @@ kinds! {
     // The cluster
     QUORUM_LOST "quorum-lost" Error {
         title: "The controllers have no working majority",
-        consequence: "Topics cannot be changed, and partitions cannot get new leaders. If a broker's followers are \
-            down too, the broker rejects requests for committed offsets and end offsets. Apache Kafka brokers, and \
-            brokers with unconfirmed.leader.reads.enable=true, still return these offsets.",
+        consequence: "Topics cannot be changed, and partitions cannot get new leaders. If the followers of a partition \
+            are down too, its leader rejects requests for committed offsets and end offsets, unless it runs Apache \
+            Kafka or has unconfirmed.leader.reads.enable=true.",
         cure: "Start the controllers that are down. If they are running, check the network between them. If they \
             cannot be started again, follow docs/recovery.md.",
     }
@@ -301,7 +302,7 @@ kinds! {
             the controllers.",
     }
     READS_REFUSED "reads-refused" Error {
-        title: "A broker rejects reads, because it cannot confirm that it is still the leader",
+        title: "A broker rejects reads, because it cannot confirm that it is still the leader of its partitions",
         consequence: "Consumers cannot get committed offsets or end offsets from this broker. They can still read from \
             the beginning, or from a given offset.",
         cure: "Start the nodes that are down, or repair the network. Do not restart this broker: it cannot start \
@@ -323,8 +324,8 @@ kinds! {
         consequence: "The partitions stay offline until the missing disk returns, because that disk may have the last \
             copy of their records.",
         cure: "Stop the broker, mount the disk, and start the broker again. If the disk is permanently lost, start all \
-            other replicas and run the command below. The command is a last resort: records are lost unless a running \
-            replica has them.",
+            other brokers that have a replica, and run the command below. The command is a last resort: records are \
+            lost unless a running replica has them.",
     }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",
@@ -495,9 +496,9 @@ kinds! {
         title: "The bucket or directory for remote storage is missing, or is the wrong one",
         consequence: "Records in remote storage cannot be read, and new segments fill the local disks.",
         cure: "If remote storage is a directory, check that it is mounted. If the location in rsm.config.* is wrong, \
-            correct it and restart the broker. If nothing has been uploaded yet, create the bucket. Brokers recognize \
-            their remote storage by a marker object. If the location is right and only that object (named above) is \
-            missing, create the object with any content.",
+            correct it and restart the broker. If nothing has been uploaded yet, create the bucket. If the location is \
+            right and only the marker object named above is missing, create that object with any content: brokers use \
+            it to recognize their remote storage.",
     }
     STORE_UNREACHABLE "store-unreachable" Error {
         title: "Remote storage does not respond",
@@ -521,15 +522,15 @@ kinds! {
     DEAD_LETTER_TOPIC_MISSING "dead-letter-topic-missing" Error {
         title: "The dead-letter topic of a share group does not exist",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. Such a record blocks its partition: the group receives a limited number of further records \
-            (share.partition.max.record.locks), and then delivery stops.",
-        cure: "Create the topic, or correct errors.deadletterqueue.topic.name of the group. The broker keeps retrying.",
+            topic. Such a record blocks its partition: delivery to the group stops after at most \
+            share.partition.max.record.locks further records.",
+        cure: "Create the topic, or correct the group's errors.deadletterqueue.topic.name. The broker keeps retrying.",
     }
     DEAD_LETTER_TOPIC_FORBIDDEN "dead-letter-topic-forbidden" Error {
         title: "A share group is not allowed to write to its dead-letter topic",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. Such a record blocks its partition: the group receives a limited number of further records \
-            (share.partition.max.record.locks), and then delivery stops.",
+            topic. Such a record blocks its partition: delivery to the group stops after at most \
+            share.partition.max.record.locks further records.",
         cure: "Check that the group is configured with the right topic. The topic's name must begin with the value of \
             errors.deadletterqueue.topic.name.prefix. The topic needs errors.deadletterqueue.group.enable=true. The \
             brokers' principal needs Write on the topic.",
@@ -537,8 +538,8 @@ kinds! {
     DEAD_LETTER_TOPIC_UNWRITABLE "dead-letter-topic-unwritable" Error {
         title: "Writes to the dead-letter topic of a share group fail",
         consequence: "Records that were rejected or reached the delivery limit cannot be moved to the dead-letter \
-            topic. Such a record blocks its partition: the group receives a limited number of further records \
-            (share.partition.max.record.locks), and then delivery stops.",
+            topic. Such a record blocks its partition: delivery to the group stops after at most \
+            share.partition.max.record.locks further records.",
         cure: "Correct the error shown above. Depending on the error, start the dead-letter topic's brokers, free disk \
             space on them, or raise that topic's max.message.bytes. A compacted topic rejects records without a key. \
             The broker keeps retrying.",

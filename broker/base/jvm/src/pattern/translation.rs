@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
         Ok(Some(match next {
             '(' => return Ok(self.nested(Self::group)?.map(Atom::Other)),
             '[' => Atom::Set(self.nested(Self::class)?),
-            '*' | '+' | '?' => return Err("a quantifier has nothing to repeat".into()),
+            '*' | '+' | '?' => return Err("a quantifier (*, + or ?) has nothing before it to repeat".into()),
             '.' => {
                 let ends = if has_unix_lines { "\n" } else { "\n\r\u{85}\u{2028}\u{2029}" };
                 let mut set = Set::empty();

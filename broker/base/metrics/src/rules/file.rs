@@ -20,7 +20,7 @@ impl Rules {
             return Err("expected a YAML mapping of keys to values".to_owned());
         }
         if let Some(key) = ["authentication", "ssl"].iter().find(|key| !file["httpServer"][**key].is_badvalue()) {
-            return Err(format!("httpServer.{key} is not supported"));
+            return Err(format!("the JMX exporter setting httpServer.{key} is not supported"));
         }
 
         let listed = if file["rules"].is_badvalue() { &[Yaml::Null] } else { list(file, &["rules"])? };

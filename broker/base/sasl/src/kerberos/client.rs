@@ -34,7 +34,10 @@ impl Initiator {
         let options = Options::read(modules)?;
         let service = match (options.text("serviceName"), settings.text(SERVICE_NAME)) {
             (Some(option), Some(key)) if option != key => {
-                return Err(format!("serviceName is {option} in the JAAS configuration, but {SERVICE_NAME} is {key}"));
+                return Err(format!(
+                    "serviceName is {option} in the JAAS configuration, but {SERVICE_NAME} is {key}. \
+                    The two must match"
+                ));
             }
             (Some(service), _) | (_, Some(service)) => service.to_owned(),
             (None, None) => {

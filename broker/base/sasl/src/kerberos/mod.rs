@@ -78,11 +78,11 @@ impl Options {
         let principal = jvm.get("sun.security.krb5.principal").or(values.get("principal").map(Secret::expose));
         let options = Self { principal: principal.map(str::to_owned), values };
         if options.is_true("useFirstPass") {
-            return Err("the option useFirstPass is not supported: use a keytab or a ticket cache".to_owned());
+            return Err("the JAAS option useFirstPass is not supported: use a keytab or a ticket cache".to_owned());
         }
         for (file, switch) in [("keyTab", "useKeyTab"), ("ticketCache", "useTicketCache")] {
             if options.text(file).is_some() && !options.is_true(switch) {
-                return Err(format!("the option {file} needs {switch}=true"));
+                return Err(format!("the JAAS option {file} needs {switch}=true"));
             }
         }
         Ok(options)
@@ -106,10 +106,8 @@ impl Options {
     fn keytab(&self) -> Result<Keytab, String> {
         match (self.file("keyTab"), self.principal.clone().filter(|principal| principal != "*")) {
             (Some(file), Some(principal)) => Ok(Keytab { file, principal }),
-            _ => {
-                Err("the login module needs useKeyTab=true, keyTab=FILE and the name of one principal (not *)"
-                    .to_owned())
-            }
+            _ => Err("the Kerberos JAAS entry needs useKeyTab=true, keyTab=FILE and the name of one principal (not *)"
+                .to_owned()),
         }
     }
 }
@@ -117,7 +115,9 @@ impl Options {
 fn check_jvm(jvm: &JvmOptions) -> Result<(), String> {
     for property in ["java.security.krb5.realm", "java.security.krb5.kdc"] {
         if jvm.get(property).is_some() {
-            return Err(format!("the JVM option -D{property} is not supported: put it into krb5.conf"));
+            return Err(format!(
+                "the JVM option -D{property} is not supported: set the realm and the KDC in krb5.conf"
+            ));
         }
     }
 

@@ -55,7 +55,7 @@ impl Rules {
     pub(super) fn short_name(&self, principal: &str) -> Result<String, String> {
         let parts = parts(principal).ok_or_else(|| format!("Malformed Kerberos name: {principal}"))?;
         if parts[1..] == ["WELLKNOWN", "ANONYMOUS"] {
-            return Err("the ticket is anonymous".to_owned());
+            return Err("anonymous Kerberos tickets are not accepted".to_owned());
         }
 
         for rule in &self.rules {

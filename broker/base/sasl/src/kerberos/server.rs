@@ -40,7 +40,7 @@ impl Acceptor {
         let options = Options::read(modules)?;
         let keytab = options.keytab()?;
         if !options.is_true("storeKey") {
-            return Err("the login module of a listener needs storeKey=true".to_owned());
+            return Err("the Kerberos JAAS entry of a listener needs storeKey=true".to_owned());
         }
         keytab.keys()?;
         warn_of_replay_cache();
@@ -63,7 +63,7 @@ impl Acceptor {
         let Accepted { context, client, is_anonymous, answer } =
             accepted.or_else(|reason| self.accept_any_version(token).ok_or(reason))?;
         if is_anonymous {
-            return Err("the ticket is anonymous".to_owned());
+            return Err("anonymous Kerberos tickets are not accepted".to_owned());
         }
 
         let candidate = Candidate { context, user: self.rules.short_name(&client)?, has_offer: false };

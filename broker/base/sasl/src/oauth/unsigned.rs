@@ -33,7 +33,9 @@ impl Rules {
 
     pub(super) fn check(&self, jwt: &Jwt<'_>, now_ms: i64) -> Result<Identity, Rejection> {
         if jwt.header["alg"] != "none" || !jwt.signature.is_empty() {
-            return Err("the unsecured OAUTHBEARER handler for development accepts only unsigned tokens".into());
+            return Err("the listener uses the unsecured OAUTHBEARER handler (for development), which accepts only \
+                unsigned tokens"
+                .into());
         }
         let identity = jwt.identity(&self.user_claim, "iat", now_ms, self.skew_ms.into())?;
         if !self.required_scopes.iter().all(|scope| jwt.contains(&self.scope_claim, scope)) {

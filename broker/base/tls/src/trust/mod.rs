@@ -85,7 +85,7 @@ impl Trust {
     ) -> Result<(), Error> {
         // The message has a header of 4 bytes, and 5 bytes around each certificate.
         if 4 + issuers.iter().chain([certificate]).map(|it| 5 + it.len()).sum::<usize>() > MESSAGE_BYTES_MAX {
-            return Err(format!("a chain of more than {MESSAGE_BYTES_MAX} bytes is rejected").into());
+            return Err(format!("the certificate chain is rejected: it exceeds {MESSAGE_BYTES_MAX} bytes").into());
         }
 
         let certificate = names::parse(certificate)?;

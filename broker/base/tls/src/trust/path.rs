@@ -118,7 +118,7 @@ fn check_usage(certificate: &X509Certificate<'_>, side: Side) -> Result<(), Stri
             (ParsedExtension::NSCertType(kind), Side::Client) if !kind.ssl_client() => "nsCertType lacks client",
             _ => continue,
         };
-        return Err(format!("has extensions that do not allow this use: {lack}"));
+        return Err(format!("is not valid for this side of a TLS connection: its extension {lack}"));
     }
     Ok(())
 }

@@ -66,7 +66,11 @@ impl Settings {
         let login = match (get("basic.auth.user.info").or(in_url), get("bearer.auth.token")) {
             (None, None) => None,
             (Some(user_info), None) if user_info.contains(':') => Some(Login::basic(user_info)),
-            (Some(_), None) => return Err("the registry's login must have the form USER:PASSWORD".to_owned()),
+            (Some(_), None) => {
+                return Err("the schema registry login (basic.auth.user.info, or the part before @ in \
+                            the URL) must have the form USER:PASSWORD"
+                    .to_owned());
+            }
             (None, Some(token)) if token.bytes().all(|byte| byte.is_ascii_graphic()) => Some(Login::bearer(token)),
             (None, Some(_)) => return Err("bearer.auth.token contains an invalid character".to_owned()),
             (Some(_), Some(_)) => {

@@ -139,14 +139,18 @@ impl Condition {
         let words = words.trim();
         let Some((_, [name, operator, text])) = CONDITION.captures(words).map(|found| found.extract()) else {
             return Err(format!(
-                "\"{words}\" is not a condition, {EXAMPLE}. If a value contains \"and\" or \"or\", put it in quotes."
+                "\"{words}\" is not a condition. Enter conditions {EXAMPLE}. If a value contains \"and\" or \"or\", \
+                 put it in quotes."
             ));
         };
         let (name, text) = (name.trim(), text.trim());
         let path =
             name.strip_prefix("$.").or_else(|| name.strip_prefix('$').filter(|it| it.starts_with('['))).unwrap_or(name);
         if !PATH.is_match(path) {
-            return Err(format!("\"{name}\" is not a path, such as items[0].sku. Parentheses are not supported."));
+            return Err(format!(
+                "\"{name}\" is not a path to a field. Enter a path such as items[0].sku. Parentheses \
+                are not supported."
+            ));
         }
 
         let json = serde_json::from_str::<Value>(text).ok();
