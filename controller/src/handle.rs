@@ -61,8 +61,8 @@ pub enum StartError {
     },
     /// The metadata log in this directory was written by another node, or by this one with another `directory.id`.
     #[error(
-        "the metadata log lists the quorum members {}, and this node ({member}) is not one of them. This node's \
-         node.id or directory.id was changed",
+        "the metadata log lists the quorum members {} (as node.id:directory.id), and this node ({member}) is not one \
+         of them. This node's node.id or directory.id was changed",
         list(members)
     )]
     NotAMember {
@@ -81,7 +81,7 @@ pub enum StartError {
     #[error("the controller {0}")]
     Listener(ListenerError),
     /// Raft refused to start.
-    #[error("the metadata quorum cannot start: {0}")]
+    #[error("{0}")]
     Raft(String),
     /// The system gave no thread or no runtime.
     #[error("the controller's thread cannot start: {0}")]
@@ -278,7 +278,7 @@ impl Controller {
         let Some(response) = reply(submitted.response) else {
             tracing::warn!(
                 "The active controller returned a response for a different operation than the one that this \
-                node requested"
+                node requested. The requested operation may or may not have been applied"
             );
             return Err(SubmitError::WrongReply);
         };
@@ -386,7 +386,7 @@ impl Controller {
         if let Some(thread) = thread
             && thread.join().is_err()
         {
-            tracing::error!("The controller's thread panicked");
+            tracing::error!("The controller's thread panicked. This is a bug in Milena, please report it");
         }
     }
 }

@@ -41,7 +41,7 @@ pub enum SubmitError {
     #[error("the disk of the metadata log is full")]
     DiskFull,
     /// The controller has stopped; whether the operation happened is unknown.
-    #[error("the controller has stopped")]
+    #[error("the controller thread of this node has stopped")]
     Stopped,
     /// The reply has the wrong type; whether the operation happened is unknown.
     #[error("the controller returned a response for a different operation than the requested one")]

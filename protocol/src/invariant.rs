@@ -12,7 +12,7 @@ thread_local! {
 
 /// A state that only a bug in the broker can cause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an invariant is broken: {0}")]
+#[error("an invariant is broken (this is a bug in Milena, please report it): {0}")]
 pub struct BrokenInvariant(Box<str>);
 
 impl BrokenInvariant {
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     #[cfg(debug_assertions)]
-    #[should_panic(expected = "an invariant is broken: 2 is above 1")]
+    #[should_panic(expected = "an invariant is broken (this is a bug in Milena, please report it): 2 is above 1")]
     fn a_test_build_panics() {
         _ = check(2, 1);
     }
@@ -62,6 +62,9 @@ mod tests {
     fn a_users_build_returns_an_error() {
         return_errors_on_this_thread();
         assert_eq!(check(1, 2), Ok(()));
-        assert_eq!(check(2, 1).unwrap_err().to_string(), "an invariant is broken: 2 is above 1");
+        assert_eq!(
+            check(2, 1).unwrap_err().to_string(),
+            "an invariant is broken (this is a bug in Milena, please report it): 2 is above 1"
+        );
     }
 }

@@ -152,7 +152,7 @@ impl Batch {
             // The controller does not wait for the answers to its own operations.
             tracing::warn!(
                 "Rejected an operation that is too large for one batch of the metadata log: {} metadata records in \
-                 {bytes} bytes",
+                 {bytes} bytes. If a client sent it, split it into smaller requests",
                 records.len()
             );
             answer(to, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));

@@ -136,7 +136,11 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
             Err(SubmitError::OutcomeUnknown)
         }
         Err(LinkError::Broken(error)) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::warn!("Cannot decode the response from the active controller, node {}", leader.id);
+            tracing::warn!(
+                "Cannot decode the response from the active controller, node {}. The metadata change that this node \
+                 requested may or may not have been applied",
+                leader.id
+            );
             Err(SubmitError::OutcomeUnknown)
         }
         Ok(_) | Err(LinkError::Broken(_)) => Err(SubmitError::OutcomeUnknown),

@@ -295,7 +295,10 @@ impl Writer {
             if awaits_fencing(&self.waiting, broker_id, broker_epoch) || takeover.defers_fencing(broker_id) {
                 continue;
             }
-            tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended");
+            tracing::warn!(
+                "Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended. The broker is down \
+                 or unreachable"
+            );
             self.ask_itself(Operation::FenceBroker { broker_id, broker_epoch });
         }
     }
@@ -319,7 +322,10 @@ impl Writer {
         };
         let Some(Released { dead, registrations }) = takeover.release(&image, runs, now) else { return };
         for (broker_id, broker_epoch) in &dead {
-            tracing::warn!("Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended");
+            tracing::warn!(
+                "Fencing broker {broker_id} at epoch {broker_epoch} because its session has ended. The broker is down \
+                 or unreachable"
+            );
         }
         if !dead.is_empty() {
             self.ask_itself(Operation::FenceBrokers(dead));
@@ -446,8 +452,8 @@ impl Writer {
             }
             Err(error) => {
                 return tracing::error!(
-                    "The active controller failed to process a batch of requests. Restart this node if this repeats: \
-                     {error}"
+                    "The active controller failed to process a batch of requests: {error}. Please report this as a \
+                     bug in Milena. Restart this node if this repeats"
                 );
             }
         };

@@ -24,7 +24,7 @@ const SUFFIX: &str = ".frames";
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataLogError {
     /// The disk answered with an error.
-    #[error("{action} {}: {source}", path.display())]
+    #[error("cannot {action} {}: {source}", path.display())]
     Io {
         /// What was tried.
         action: &'static str,
@@ -46,7 +46,9 @@ pub enum MetadataLogError {
         position: u64,
     },
     /// A file in the middle of the sequence is gone.
-    #[error("the metadata log is missing the file {}", path.display())]
+    #[error("the metadata log is missing the file {}. Keep the log dirs: they contain the topics' records. On a \
+        single node, see docs/operations.md#backup-and-restore. In a cluster, see docs/recovery.md#a-failed-disk",
+        path.display())]
     Missing {
         /// The missing file.
         path: PathBuf,
@@ -100,9 +102,9 @@ impl View {
                 };
                 if !follows {
                     return Err(format!(
-                        "the log entries are out of order: entry {} follows entry {:?}",
+                        "the log entries are out of order: entry {} follows entry {}",
                         entry.id.index,
-                        self.last()
+                        self.last().map_or(0, |last| last.index)
                     ));
                 }
                 self.entries.push_back(entry);
@@ -180,7 +182,7 @@ impl Segments {
             let file = disk.open(&path, Open::Write).map_err(failed("open", &path))?;
             if tail.torn {
                 tracing::info!("Truncating an incomplete write from {} at byte {}", path.display(), tail.end);
-                file.truncate(tail.end).map_err(failed("cut", &path))?;
+                file.truncate(tail.end).map_err(failed("truncate", &path))?;
             }
             // What was read may have come from the page cache of a killed process: make it durable before anybody acts on it.
             if tail.torn || !tail.closed {

@@ -340,7 +340,10 @@ fn put_outcome(out: &mut BytesMut, outcome: &Result<Submitted, SubmitError>) {
                     put_bytes(out, &encoded);
                 }
                 Err(error) => {
-                    tracing::error!("The active controller cannot send a response: {error}");
+                    tracing::error!(
+                        "The active controller cannot send a response to another node's metadata request: {error}. \
+                         Check whether the requested change was applied"
+                    );
                     out.put_u8(3);
                 }
             }

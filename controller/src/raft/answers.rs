@@ -229,7 +229,11 @@ fn unreadable<'a>(
 ) -> Option<Answer> {
     let error = records.find_map(|records| decode_all(records).err())?.to_string();
     if node.peers.is_news(leader.node.id, &error) {
-        tracing::error!("This node cannot read the metadata that controller {} sends: {error}", leader.node.id);
+        tracing::error!(
+            "This node cannot read the metadata that controller {} sends: {error}. If that controller runs a newer \
+             release of Milena, upgrade this node",
+            leader.node.id
+        );
     }
     Some(Answer::Refused(error))
 }

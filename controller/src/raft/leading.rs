@@ -151,7 +151,11 @@ impl RaftNode {
         };
         // Without it the others elect a leader as after a crash.
         if timeout(self.peers.timers.election, leaving).await.is_err() {
-            tracing::warn!("Node {} did not take over the leadership of the metadata quorum in time", next.id);
+            tracing::warn!(
+                "Node {} did not take over the leadership of the metadata quorum in time. The voters will elect a \
+                 leader instead",
+                next.id
+            );
         }
         true
     }

@@ -198,7 +198,7 @@ impl RaftNode {
     /// Logs an ERROR if a change of the voters breaks an invariant. The caller must then not propose it.
     pub(super) fn check_voters(&self, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) -> Result<(), String> {
         let Err(broken) = check_next_voters(self.member, before, after) else { return Ok(()) };
-        tracing::error!("A change of the quorum's voters was rejected because of a bug in Milena: {broken}");
+        tracing::error!("A change of the quorum's voters was rejected: {broken}");
         Err(broken.to_string())
     }
 

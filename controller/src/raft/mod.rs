@@ -91,10 +91,10 @@ openraft::declare_raft_types!(
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProposeError {
     /// Nothing was written.
-    #[error("this node is not the quorum leader in term {term}")]
+    #[error("this node is no longer the active controller of epoch {term}")]
     NotLeader { term: u64 },
     /// Written, then replaced or lost from sight: it may become true or not.
-    #[error("it is unknown whether the change was committed")]
+    #[error("the metadata quorum did not confirm the change, so it may or may not have been committed")]
     Unknown,
     /// Raft has stopped.
     #[error("{0}")]
@@ -350,7 +350,7 @@ impl RaftNode {
     /// Stops Raft and closes the log in order.
     pub(crate) async fn shutdown(&self) -> io::Result<()> {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::error!("Raft did not shut down cleanly: {error}");
+            tracing::error!("Raft did not shut down cleanly: {error}. Please report this as a bug in Milena");
         }
         self.log.close().await
     }

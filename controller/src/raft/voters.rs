@@ -101,7 +101,8 @@ impl RaftNode {
         let has_successor = notes.keys().any(|other| *other != member && key(other) == voter);
         match self.raft.change_membership(change, !has_successor).await {
             Ok(_) => {
-                tracing::info!("The voters of the metadata quorum are now {:?}", self.members().0.voters);
+                let ids: Vec<i32> = self.members().0.voters.iter().map(|voter| voter.id).collect();
+                tracing::info!("The voters of the metadata quorum are now {ids:?}");
                 Answer::VoterChanged(Ok(()))
             }
             Err(error) => {

@@ -168,7 +168,7 @@ pub enum RecordError {
     UnknownFrameVersion(u32),
     #[error("unknown metadata record type {0}")]
     UnknownRecord(u32),
-    #[error("version {version} of metadata record type {api_key} is above the highest known, {highest}")]
+    #[error("metadata record type {api_key} has version {version}, but this release reads only up to {highest}")]
     UnsupportedVersion { api_key: u32, version: u32, highest: u32 },
     #[error("found {0} byte(s) of garbage after the metadata record")]
     TrailingBytes(usize),

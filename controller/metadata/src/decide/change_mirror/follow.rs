@@ -51,7 +51,7 @@ fn one(
         return Err("An internal topic cannot be mirrored.".to_owned());
     }
     if source.partitions < 1 {
-        return Err("The source reports no partitions for this topic.".to_owned());
+        return Err("The source cluster reports no partitions for this topic.".to_owned());
     }
     let Some(topic) = draft.image.topics.by_name(&source.name).cloned() else {
         create(context, draft, mirror, source, rng)?;
@@ -67,7 +67,7 @@ fn one(
         (Some(running), _) => {
             let (before, now) = (running.source_topic_id, source.source_topic_id);
             if before != now && !before.is_nil() && !now.is_nil() {
-                return Err("The source has deleted this topic and created it again.".to_owned());
+                return Err("The source cluster has deleted this topic and created it again.".to_owned());
             }
             let is_ending = matches!(running.state, MirrorState::Ending | MirrorState::Forced);
             if is_ending && source.partitions > topic.partition_count() {
