@@ -41,7 +41,9 @@ fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Re
         return Ok(Vec::new());
     }
     let log = kraft::read(disk, metadata_log_dir);
-    let log = log.inspect_err(|error| tracing::warn!("The users in {} are ignored: {error}", kraft::BOOTSTRAP));
+    let log = log.inspect_err(|error| {
+        tracing::warn!("Cannot read {}, so any SCRAM users in it are not created: {error}", kraft::BOOTSTRAP);
+    });
     let records = log.into_iter().flat_map(|log| log.image.records());
     Ok(records.filter(|record| matches!(record, Record::UserScramCredential(_))).collect())
 }

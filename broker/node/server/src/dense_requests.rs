@@ -35,7 +35,7 @@ impl DenseRequests {
     ) -> Result<SemaphorePermit<'_>, &'static str> {
         // No client sends these with such rows.
         if matches!(ApiKey::try_from(key), Ok(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)) {
-            return Err("requests of this type get no extra memory, because a client can keep them waiting \
+            return Err("the broker allows none for this request type, because a client could hold that memory \
                 indefinitely");
         }
         let _place = self

@@ -140,7 +140,12 @@ fn restrict(disk: &dyn Disk, path: &Path, how: Open, withdrawn: Mode) -> io::Res
     if mode.intersects(withdrawn)
         && let Err(error) = fchmod(descriptor, mode - withdrawn)
     {
-        tracing::warn!(target: LOGGER, "Cannot remove other users' access to {}: {error}", path.display());
+        tracing::warn!(
+            target: LOGGER,
+            "Cannot restrict the permissions of {}: {error}. It may contain passwords, and other users of this host \
+             may be able to read it",
+            path.display()
+        );
     }
     Ok(())
 }

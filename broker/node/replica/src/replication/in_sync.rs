@@ -64,10 +64,10 @@ async fn ask(node: &ReplicaNode, number: u64, changes: &[Change], patience: Dura
             rows = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
         }
         Ok(response) => {
-            let error = ResponseError::try_from_code(response.error_code);
+            let error = milena_protocol::errors::name(response.error_code);
             tracing::warn!(
                 target: "kafka.server.AlterPartitionManager",
-                "The controller rejected a request to change in-sync replicas: {error:?}"
+                "The controller rejected a request to change in-sync replicas: {error}"
             );
         }
         Err(error) => {

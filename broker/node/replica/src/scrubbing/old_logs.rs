@@ -108,7 +108,7 @@ impl Scrubber {
         let (image, marker) = (self.node.image(), log.marker);
         let Some(registration) = image.topics.partition_by_id(log.place.0, log.place.1) else { return Ok(None) };
         if !self.is_enabled() {
-            return Err("milena.version is below 5".to_owned());
+            return Err("comparing it with the current replicas needs milena.version 5 or higher".to_owned());
         }
 
         let old = OldLog {
@@ -168,7 +168,7 @@ impl Scrubber {
             }
             // That replica may have been emptied meanwhile. A partial copy of a compacted log lacks the newest values of some keys.
             Outcome::Different(Difference { is_of_keys: true, .. }) if !self.is_in_sync(log, broker) => {
-                Err(format!("broker {broker} is not in sync"))
+                Err(format!("it differs from the replica on broker {broker}, but that replica is not in sync"))
             }
             Outcome::Different(Difference { ranges, gaps, is_of_keys }) => {
                 let offsets = describe(&ranges[1]);
@@ -189,7 +189,10 @@ impl Scrubber {
                     own.reason
                 )),
                 // That replica may be repaired.
-                (None, other) => Err(format!("broker {broker}: {}", other.map_or("", |other| &other.reason))),
+                (None, other) => Err(format!(
+                    "the replica on broker {broker} is corrupt: {}",
+                    other.map_or("", |other| &other.reason)
+                )),
             },
         }
     }

@@ -67,7 +67,7 @@ impl Scrubber {
         let (holds, done) = (&self.host().holds, || Answer::Done(Vec::new()));
         match ask {
             Ask::Piece(_) | Ask::Note(_) | Ask::Job(..) if !self.is_enabled() => {
-                Err("milena.version is below 5".to_owned())
+                Err("checking and repairing replicas needs milena.version 5 or higher".to_owned())
             }
             Ask::Status => self.status(place).await.map(Answer::Status),
             Ask::Piece(wanted) => self.piece(place, wanted).await.map(Answer::Piece),
@@ -196,7 +196,7 @@ impl Scrubber {
         }
         if piece.end_offset <= start {
             self.host().change_findings(place, |findings| findings.suspects.insert(start));
-            return Err(format!("it cannot read offset {start}"));
+            return Err(format!("it cannot read offset {start} from its log"));
         }
         Ok(piece)
     }

@@ -151,7 +151,7 @@ impl Scrubber {
         let failure = pass.compare_window(&offsets).await.err();
         let reason = pass.verification.findings.into_iter().chain(failure).next();
         reason.map_or(Ok(()), |reason| {
-            Err(format!("its log has a gap between the offsets {} and {}. {reason}", offsets.start, offsets.end))
+            Err(format!("the local log has a gap between the offsets {} and {}. {reason}", offsets.start, offsets.end))
         })
     }
 

@@ -122,7 +122,8 @@ impl Remote {
                     tracing::warn!(
                         target: "kafka.log.remote.RemoteLogManager",
                         "A replica of {} cannot restore the producer state, because a segment index in remote storage \
-                         is lost. If a producer retries a batch, the replica may store the batch twice: {error}", self.prefix(place)
+                         is lost. If a producer retries a batch, the replica may store the batch twice. Cause: {error}",
+                         self.prefix(place)
                     );
                     if end < tier.end() {
                         offset = end + 1;

@@ -110,8 +110,8 @@ impl Effects {
                 {
                     tracing::warn!(
                         target: "kafka.coordinator.transaction",
-                        "The transaction of {transactional_id} cannot complete because its commit or abort marker \
-                         cannot be written to {topic}-{index}; retrying: {error}"
+                        "The transaction of transactional.id {transactional_id} cannot complete because its commit or \
+                         abort marker cannot be written to {topic}-{index}; retrying: {error}"
                     );
                 }
                 partitions.entry(topic).or_default().insert(index);
@@ -190,7 +190,8 @@ impl Effects {
     async fn abort(&self, transactional_id: &Arc<str>, producer: ProducerIdAndEpoch) {
         tracing::info!(
             target: "kafka.coordinator.transaction",
-            "Aborting the transaction of {transactional_id} (producer {}) because it exceeded its timeout",
+            "Aborting the transaction of transactional.id {transactional_id} (producer {}) because it exceeded its \
+             timeout",
             producer.producer_id
         );
         let request = TransactionRequest::AbortTimedOut {

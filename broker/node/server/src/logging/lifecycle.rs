@@ -41,7 +41,8 @@ pub fn waits_for_session(node_id: i32) {
     warn!(
         target: "kafka.server.BrokerLifecycleManager",
         "[BrokerLifecycleManager id={node_id}] Another broker is registered with node.id={node_id}. If this broker was \
-         restarted with a different disk, it can start as soon as its previous session expires"
+         restarted with a different disk, it can start as soon as its previous session expires. Otherwise, check \
+         whether two brokers have the same node.id"
     );
 }
 

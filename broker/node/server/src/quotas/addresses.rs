@@ -50,7 +50,8 @@ async fn add_hosts(limits: Weak<AddressLimits>, hosts: Vec<(Arc<str>, f64)>) {
         if addresses.is_empty() {
             tracing::warn!(
                 target: "kafka.network.ConnectionQuotas",
-                "The host {host:?} has a quota, but cannot be resolved to an address"
+                "The connection_creation_rate quota of the host {host:?} is not applied, because the name cannot be \
+                 resolved to an IP address"
             );
         }
         for address in addresses {

@@ -45,7 +45,9 @@ fn refresh(jwks: &Weak<Jwks>) {
         if is_due || jwks.endpoint.path().is_some() {
             let outcome = jwks.count_fetch(|| update(&jwks)).err().map(|error| error.to_string());
             if let Some(error) = outcome.as_ref().filter(|_| outcome != failure) {
-                tracing::warn!("Cannot refresh the keys of sasl.oauthbearer.jwks.endpoint.url: {error}");
+                tracing::warn!(
+                    "Cannot refresh the token signing keys from sasl.oauthbearer.jwks.endpoint.url: {error}"
+                );
             }
             (age, failure) = (Duration::ZERO, outcome);
         }

@@ -50,12 +50,12 @@ fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigEr
     match server.jwks() {
         Some(jwks) => jwks::follow(jwks).map_err(|error| sasl::about(name, &error))?,
         None if has("OAUTHBEARER") => {
-            tracing::warn!("Listener {name} accepts unsigned tokens, so anybody can log in as any user");
+            tracing::warn!("Listener {name} accepts unsigned OAuth tokens, so anybody can log in as any user");
         }
         None => {}
     }
     for claim in server.unverified_claims() {
-        tracing::warn!("Listener {name} accepts tokens with any {claim}: set sasl.oauthbearer.expected.{claim}");
+        tracing::warn!("Listener {name} accepts OAuth tokens with any {claim}: set sasl.oauthbearer.expected.{claim}");
     }
     if !listener.protocol.uses_tls() && (has("PLAIN") || has("OAUTHBEARER")) {
         tracing::warn!("Listener {name} receives passwords or tokens without encryption; use SASL_SSL to protect them");

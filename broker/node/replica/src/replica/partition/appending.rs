@@ -143,7 +143,7 @@ impl Partition {
             tracing::error!(
                 target: "kafka.log.LogManager",
                 "No disk space left for {}. Produce requests are rejected until space is freed; other requests are \
-                 still served: {error}",
+                 still served. Cause: {error}",
                 self.topic_partition
             );
         }

@@ -282,8 +282,8 @@ impl Partition {
                 self.on_log_changed(log);
                 tracing::info!(
                     target: "kafka.log.LogManager",
-                    "Truncated uncommitted records of {name} from offset {end} to {offset}, where mirroring from the \
-                     source cluster stopped"
+                    "Truncated {name} from offset {end} to {offset}, because mirroring from the source cluster \
+                     stopped at offset {offset}. The removed records were not committed in this cluster"
                 );
             }
             self.lead_or_follow(log, registration, &image)?;

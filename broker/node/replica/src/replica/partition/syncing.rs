@@ -237,7 +237,7 @@ impl Commit for Partition {
                     let name = &self.topic_partition;
                     tracing::warn!(
                         target: "kafka.log.LogManager",
-                        "Cannot open a file to sync {name} to disk. The broker will retry: {error}"
+                        "Cannot open a file to sync {name} to disk: {error}. The broker will retry"
                     );
                     std::thread::sleep(DESCRIPTOR_WAIT);
                 }
@@ -254,8 +254,8 @@ impl Commit for Partition {
                 {
                     tracing::warn!(
                         target: "kafka.log.LogManager",
-                        "Cannot create the marker file which shows that {} is flushed to disk before every \
-                         acknowledgement: {error}",
+                        "Cannot create a marker file for {}: {error}. After a crash, the broker needs this file to \
+                         prove that the log has all acknowledged records (flush.messages=1). Check the disk",
                         self.topic_partition
                     );
                 }

@@ -116,8 +116,8 @@ impl Led {
         for Transaction { producer_id, producer_epoch, first_offset } in &aborted {
             tracing::warn!(
                 target: LOGGER,
-                "Mirror {} aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}, \
-                 which starts at offset {first_offset}",
+                "Mirror {} aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}. \
+                 The transaction began at offset {first_offset}",
                 link.name,
                 self.partition.topic_partition
             );
