@@ -157,7 +157,7 @@ fn format(setup: &Setup, cluster_id: &str, controllers: &str) -> Result<(), Stri
     let (cluster_id, controllers) =
         (format!("--cluster-id={cluster_id}"), format!("--initial-controllers={controllers}"));
     let status = storage(setup, &["format".to_owned(), "--ignore-formatted".to_owned(), cluster_id, controllers])?;
-    if status.success() { Ok(()) } else { Err(format!("cannot format the log dirs: {status}")) }
+    if status.success() { Ok(()) } else { Err(format!("\"milena storage format\" failed ({status})")) }
 }
 
 /// Runs `milena storage` with the container's configuration. It goes through a pipe, because it holds passwords.

@@ -44,7 +44,7 @@ pub(super) fn ask(variables: &[(String, String)]) -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(trouble) => fail(trouble),
-        Err(error) => fail(&format!("no running node responds at {path}: {error}")),
+        Err(error) => fail(&format!("no running node responds on the health check socket {path}: {error}")),
     }
 }
 

@@ -58,7 +58,10 @@ pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
         needing.map(|(index, _)| (&topic.name, index))
     });
     needing.next().map_or(Ok(()), |(topic, index)| {
-        Err(format!("{topic}-{index} and {} more partitions would fall below min.insync.replicas", needing.count()))
+        Err(format!(
+            "{topic}-{index} and {} more partitions would fall below min.insync.replicas if this node stopped",
+            needing.count()
+        ))
     })
 }
 
@@ -77,7 +80,7 @@ impl Voters {
         if left * 2 > self.count {
             Ok(())
         } else {
-            Err(format!("only {left} of {} voters would be left, which is not a majority", self.count))
+            Err(format!("only {left} of {} voters would be left, so the quorum would have no majority", self.count))
         }
     }
 }

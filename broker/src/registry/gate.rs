@@ -67,7 +67,7 @@ impl Gate {
         let user = self.logins.user(listener, header).await;
         user.map(|user| Principal::user(&user)).ok_or_else(|| {
             // The user name is not logged, because it may be a password in the wrong place.
-            tracing::info!(target: super::LOGGER, "A login from {} failed", http.peer.ip());
+            tracing::info!(target: super::LOGGER, "A schema registry login from {} failed", http.peer.ip());
             Response::error(401, 40101, "The user name, the password or the token is wrong.")
         })
     }

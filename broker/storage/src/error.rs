@@ -230,7 +230,7 @@ impl ReadError {
 
 /// A partition directory that belongs to another topic of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the directory belongs to topic id {found}, not to {expected}")]
+#[error("the partition directory belongs to topic id {found}, not to the expected topic id {expected}")]
 pub struct InconsistentTopicId {
     /// The id asked for.
     pub expected: Uuid,

@@ -36,7 +36,7 @@ pub(super) fn run_commands(setup: &mut Setup) -> Result<(), String> {
         let printed = String::from_utf8_lossy(&output.stdout);
         let printed = printed.trim();
         if !output.status.success() || printed.is_empty() {
-            return Err(format!("{name} failed or printed no value ({})", output.status));
+            return Err(format!("the command in the variable {name} failed or printed no value ({})", output.status));
         }
         for value in setup.variables.values_mut() {
             *value = value.replace(&format!("_{{{name}}}"), printed);

@@ -162,7 +162,10 @@ fn keep_renewing(secret: PathBuf, keystore: PathBuf) {
 fn password(file: &Path) -> Result<String, String> {
     let password = read(file)?;
     if password.is_empty() || password.contains(char::is_control) {
-        return Err(format!("{} is empty, or contains a line break or another control character", file.display()));
+        return Err(format!(
+            "the password in {} is empty, or contains a line break or another control character",
+            file.display()
+        ));
     }
     Ok(password)
 }

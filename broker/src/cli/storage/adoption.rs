@@ -87,7 +87,10 @@ fn show(Rehearsal { report, findings }: &Rehearsal, target: &str) -> Result<(), 
         }
     }
     if !refusals.is_empty() {
-        return Err(format!("this node cannot migrate to {target}. Nothing was changed").into());
+        return Err(format!(
+            "this node cannot migrate to {target}; see the problems listed above. Nothing was changed"
+        )
+        .into());
     }
     say(&format!("This node can migrate to {target}. Nothing was changed."));
     Ok(())

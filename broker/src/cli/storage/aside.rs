@@ -89,7 +89,7 @@ fn try_to_run(arguments: &Arguments) -> Result<ExitCode, String> {
             }
         }
         if let Some(error) = unread {
-            return Err(format!("the list is incomplete: {error}"));
+            return Err(format!("the list of quarantined records is incomplete: {error}"));
         }
         say(if all.is_empty() {
             "No quarantined records."

@@ -134,7 +134,11 @@ pub enum ValidationError {
     Records(RecordError),
     /// 32 INVALID_TIMESTAMP if any record's timestamp is refused, else 87 INVALID_RECORD; with `record_errors` (v8+)
     /// and [`ValidationError::error_message`].
-    #[error("{} records of {topic_partition} were rejected", rejections.count)]
+    #[error(
+        "{} records for {topic_partition} have an invalid timestamp, a wrong magic byte, or no key although the topic \
+         is compacted",
+        rejections.count
+    )]
     Rejected {
         /// Where they were to go.
         topic_partition: TopicPartition,

@@ -67,7 +67,10 @@ pub enum StartError {
     )]
     KafkaMetadata(String),
     /// The directories of an Apache Kafka cannot be adopted.
-    #[error("{dir} contains an Apache Kafka metadata log or partitions, and cannot be adopted: {reason}")]
+    #[error(
+        "{dir} contains an Apache Kafka metadata log or partitions, and cannot be adopted (migrated to Milena): \
+         {reason}"
+    )]
     Adoption {
         /// The metadata log dir.
         dir: String,
@@ -155,10 +158,10 @@ pub enum StartError {
     /// A new node of several cannot find the others. Each would begin a cluster of its own.
     #[error(
         "{source}. This new node needs ZooKeeper to find the other nodes, because {company} implies a cluster of \
-         several nodes. Start ZooKeeper, or Milena's zookeeper-server-start.sh if all nodes run on this machine. For a \
-         single broker, set the replication factors and minimum in-sync replicas to 1, and list at most one ZooKeeper \
-         server. To form a new cluster without ZooKeeper, add these lines to the configuration file of each node: \
-         {lines}"
+         several nodes. Do one of the following. (1) Start ZooKeeper, or run Milena's zookeeper-server-start.sh if \
+         all nodes are on this machine. (2) For a single broker, set the replication factors and minimum in-sync \
+         replicas to 1, and list at most one ZooKeeper server. (3) To form a new cluster without ZooKeeper, \
+         add these lines to the configuration file of each node: {lines}"
     )]
     NoMeetingPoint {
         /// Why ZooKeeper is of no use.
@@ -192,6 +195,6 @@ pub enum StartError {
     )]
     DuplicateBroker(i32),
     /// The controller did not accept this broker.
-    #[error("this broker could not be registered: {0}")]
+    #[error("this broker stops, because it could not be registered: {0}")]
     Registration(String),
 }

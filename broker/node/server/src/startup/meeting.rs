@@ -135,7 +135,7 @@ impl Meeting {
             let verb = if roster.founder == me.directory_id { "creates" } else { "joins" };
             tracing::info!(
                 target: LOG,
-                "Node {} {verb} the cluster {}; its controller is at {} and its roster (the list of nodes) is stored \
+                "Node {} {verb} the cluster {}; its controller is at {} and the list of the cluster's nodes is stored \
                  at {}",
                 me.node_id, roster.cluster_id, me.controller, entered_at.place()
             );

@@ -101,7 +101,8 @@ pub(super) fn of_controller(
         assert_eq!(secured_by, (protocol.uses_tls(), protocol.uses_sasl()), "{name} must be served as {protocol}");
         if is_open(&access) && (protocol.uses_tls() || clients_authenticate(config)) {
             tracing::warn!(
-                "The listener {name} lets any client act as a cluster node: use SASL or ssl.client.auth=required on it"
+                "The listener {name} requires no authentication, so any client can act as a cluster node. Use SASL \
+                 or ssl.client.auth=required on this listener"
             );
         }
         controller.listeners.push(ListenAddress { hosts: bound_hosts(config, bind), port: *port, access });
@@ -131,7 +132,7 @@ fn connector(
         // The JAAS configuration of a lone node often names only its clients.
         Err(error) if !config.is_one_of_several() => {
             tracing::warn!(
-                "This node would not be able to connect to the listener {listener} of another node: {error}"
+                "If you add more nodes, this node will not be able to log in to their listener {listener}: {error}"
             );
             None
         }

@@ -152,8 +152,8 @@ impl Presence {
             {
                 tracing::error!(
                     target: LOG,
-                    "Cannot store the local copy of the roster (the list of nodes), so a restart without ZooKeeper may \
-                     not find nodes that have moved: {error}"
+                    "Cannot store the local copy of the roster (the list of nodes): {error}. If this node restarts \
+                     without ZooKeeper, it may not find nodes whose address has changed"
                 );
             }
             sleep(LOOK_AGAIN).await;
