@@ -208,7 +208,7 @@ fn is_selected(acl: &Acl, settings: &Settings) -> bool {
 
 fn check_count(count: usize) -> Result<(), String> {
     if count > ACLS_MAX {
-        return Err(format!("a mirror copies at most {ACLS_MAX} ACLs"));
+        return Err(format!("there are more than {ACLS_MAX} ACLs, which is the limit for a mirror"));
     }
     Ok(())
 }

@@ -41,7 +41,7 @@ pub(crate) fn items(list: &str) -> Vec<&str> {
 
 pub(crate) fn check_count(count: usize) -> Result<(), String> {
     if count > PATTERNS_MAX {
-        return Err(format!("there are more than {PATTERNS_MAX} patterns; join them with |"));
+        return Err(format!("there are more than {PATTERNS_MAX} patterns; combine several into one, such as a|b"));
     }
     Ok(())
 }

@@ -203,7 +203,10 @@ impl Provider {
             "DirectoryConfigProvider" => Ok(Place::File(Path::new(path).join(key))),
             "io.strimzi.kafka.KubernetesSecretConfigProvider" => Ok(object(Kind::Secret)),
             "io.strimzi.kafka.KubernetesConfigMapConfigProvider" => Ok(object(Kind::ConfigMap)),
-            _ => Err(format!("{KEY}.{name}.class is not one of the providers that come with Kafka or Strimzi")),
+            _ => Err(format!(
+                "{KEY}.{name}.class is not supported. Milena supports only FileConfigProvider, \
+                 DirectoryConfigProvider, EnvVarConfigProvider and Strimzi's providers for Secrets and ConfigMaps"
+            )),
         }
     }
 
@@ -211,12 +214,14 @@ impl Provider {
     fn check_allows_mirror(&self, place: &Place<'_>) -> Result<(), String> {
         match place {
             Place::Variable(_) if self.allowed_variables.is_none() => {
-                Err("set allowlist.pattern on the config provider, to limit the environment variables that mirrors \
-                     may read"
+                Err("a mirror may use this config provider only if the provider limits the environment variables that \
+                     it reads. Set config.providers.NAME.param.allowlist.pattern on the broker"
                     .to_owned())
             }
             Place::Key(..) | Place::File(_) if self.allowed_paths.is_empty() => {
-                Err("set allowed.paths on the config provider, to limit the files that mirrors may read".to_owned())
+                Err("a mirror may use this config provider only if the provider limits the files that it reads. Set \
+                     config.providers.NAME.param.allowed.paths on the broker"
+                    .to_owned())
             }
             Place::Kubernetes(_) => Err(
                 "a mirror may not refer to Kubernetes objects in its configuration: mount the Secret as a file, and \

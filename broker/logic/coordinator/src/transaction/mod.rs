@@ -166,7 +166,11 @@ impl Shard for TransactionShard {
         let Some(value) = value else { return };
         let status = value.transaction_status;
         let Some(transaction) = Transaction::of(value, before.as_ref()) else {
-            tracing::warn!(target: "kafka.coordinator.transaction", "{transactional_id} has the unknown status {status}");
+            tracing::warn!(
+                target: "kafka.coordinator.transaction",
+                "The coordinator ignores the transactional id {transactional_id}: its record in __transaction_state \
+                 has the unknown status {status}"
+            );
             return;
         };
         self.ages.add(&transactional_id, &transaction);

@@ -150,7 +150,7 @@ impl<'a> Batch<'a> {
             Self::New(view) => view.crc_is_valid(),
             Self::Old(message) => message.crc_is_valid(),
         };
-        if is_valid { Ok(()) } else { Err("a checksum is wrong".to_owned()) }
+        if is_valid { Ok(()) } else { Err("a batch fails its CRC check".to_owned()) }
     }
 
     /// Decompresses a message of format 0 or 1.

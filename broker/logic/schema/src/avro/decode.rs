@@ -80,12 +80,12 @@ impl<'a> Decoder<'a> {
         Ok(match &node.kind {
             Kind::Boolean => match self.array()? {
                 [byte @ (0 | 1)] => Json::Bool(byte == 1),
-                [byte] => return Err(format!("{byte} is not a boolean").into()),
+                [byte] => return Err(format!("the byte {byte} is not a boolean (0 or 1)").into()),
             },
             Kind::Int | Kind::Long => {
                 let number = self.long()?;
                 if matches!(node.kind, Kind::Int) && i32::try_from(number).is_err() {
-                    return Err(format!("{number} is not an int").into());
+                    return Err(format!("{number} is not an int: it needs more than 32 bits").into());
                 }
                 node.logical.and_then(|logical| logical.show_number(number)).map_or_else(|| number.into(), Json::String)
             }

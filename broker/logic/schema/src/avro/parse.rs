@@ -105,7 +105,12 @@ impl Parser {
             Json::String(name) => return self.named(name, namespace),
             Json::Array(branches) => return self.union(branches, namespace),
             Json::Object(_) => text(json, "type")?,
-            _ => return Err(format!("the JSON value {} is not a type", clipped(&json.to_string()))),
+            _ => {
+                return Err(format!(
+                    "{} is not an Avro type: write the name of a type in quotes, such as \"null\" or \"string\"",
+                    clipped(&json.to_string())
+                ));
+            }
         };
         let mut node = match keyword {
             "record" | "error" | "enum" | "fixed" => return self.definition(json, keyword, namespace),
@@ -149,7 +154,7 @@ impl Parser {
         let name = self.declared_name(text(json, "name")?, text(json, "namespace").unwrap_or(namespace))?;
         name.split('.').try_for_each(|part| self.check_name(part))?;
         if primitive(&name).is_some() {
-            return Err(format!("a {keyword} cannot have the name {name}"));
+            return Err(format!("the {keyword} cannot have the name {name}, which is a primitive Avro type"));
         }
         let namespace = split_name(&name).0;
 
@@ -208,7 +213,7 @@ impl Parser {
             None | Some("ascending") => None,
             Some("descending") => Some("descending"),
             Some("ignore") => Some("ignore"),
-            Some(_) => return Err("\"order\" must be ascending, descending or ignore".to_owned()),
+            Some(_) => return Err("the Avro attribute \"order\" must be ascending, descending or ignore".to_owned()),
         };
         let default = match (json.get("default"), &node.kind) {
             (Some(Json::String(text)), Kind::Float | Kind::Double) => {

@@ -163,12 +163,12 @@ fn with_connection_string(mut config: AzureConfig, text: &str) -> Result<AzureCo
             "endpointsuffix" => suffix = value,
             "queueendpoint" | "tableendpoint" | "fileendpoint" => {}
             name if name.ends_with("secondaryendpoint") => {}
-            _ => return Err("the connection string has an unknown part, such as UseDevelopmentStorage"),
+            _ => return Err("the connection string has an unsupported setting, such as UseDevelopmentStorage"),
         }
     }
 
     if config.key.is_some() == config.sas_token.is_some() {
-        return Err("the connection string needs either AccountKey or SharedAccessSignature");
+        return Err("the connection string needs either AccountKey or SharedAccessSignature, but not both");
     }
     if config.endpoint.is_none() {
         let account = config.account.as_ref().ok_or("the connection string needs AccountName or BlobEndpoint")?;

@@ -169,8 +169,9 @@ impl Due {
                 let name = &partition.topic_partition;
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "Cannot truncate {name} to the offset at which its mirror stopped copying from the source \
-                     cluster. The broker will retry: {error}"
+                    "This broker cannot lead {name} yet. It must first truncate the uncommitted records that were \
+                     copied from the source cluster before mirroring stopped. That failed, and the broker will retry: \
+                     {error}"
                 );
             }
             if self.retention {

@@ -483,7 +483,8 @@ impl Directories {
                 let aside = self.free_name((log_dir, dir), &name, image)?;
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "{name} in {}: {error}. That directory was renamed to {}",
+                    "{name} in {} has the log of another topic with the same name: {error}. \
+                     That directory was renamed to {}",
                     self.path(log_dir).display(), aside.display()
                 );
                 dir.create_one(load)?
@@ -546,7 +547,10 @@ impl Directories {
         }
         let dir = self.all[log_dir].dir.write().take();
         if let Some(Err(error)) = dir.map(|dir| dir.close(broker_epoch)) {
-            tracing::error!(target: "kafka.log.LogManager", "cannot close a log dir: {error}");
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "cannot close a log dir cleanly, so the next startup recovers its logs. Check the disk: {error}"
+            );
         }
     }
 

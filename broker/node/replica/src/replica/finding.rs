@@ -175,8 +175,8 @@ impl Replicas {
                         if let Some(stray) = stray {
                             tracing::warn!(
                                 target: "kafka.log.LogManager",
-                                "{} is a second log of {}-{index} and is ignored. Check which of the two logs has your \
-                                 records",
+                                "{} is a second log of {}-{index}. The broker ignores this -stray directory and uses \
+                                 the other log. Check which of the two logs has your records",
                                 stray.path.display(), topic.name
                             );
                         }

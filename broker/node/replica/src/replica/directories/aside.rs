@@ -50,9 +50,9 @@ impl Directories {
         if let Some(Err(error)) = own_from.and_then(note) {
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "Cannot record the offset where the mirrored records of {partition} end. If you export its quarantined \
-                 log with \"milena storage aside\", you get the mirrored records as well as those produced to this \
-                 cluster: {error}"
+                "Cannot save the offset where the mirrored records of {partition} end: {error}. If you export its \
+                 quarantined log with \"milena storage aside\", you get the mirrored records as well as those produced \
+                 to this cluster"
             );
         }
     }
@@ -83,7 +83,10 @@ impl Directories {
         let renamed = self.with(log_dir, |dir| dir.set_aside_from(path, partition, Uuid::from_u128(rand::random())))?;
         self.all[log_dir].note_aside();
         let log = |error: &DiskError| {
-            tracing::error!(target: "kafka.log.LogManager", "cannot rename the log of {partition}: {error}");
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "cannot rename the log of {partition} to a -stray directory. Check the disk: {error}"
+            );
         };
         renamed.inspect_err(log).ok()
     }
