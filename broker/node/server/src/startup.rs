@@ -222,7 +222,7 @@ impl Opened {
         // The controller may be elsewhere: logs are opened with the metadata as it was at the registration, or newer.
         while changes.start().offset < broker_epoch {
             let change = unless_refused(&controller, changes.next()).await?;
-            change.ok_or_else(|| StartError::Registration("the controller has stopped".to_owned()))?;
+            change.ok_or_else(|| StartError::Registration("this node's controller has stopped".to_owned()))?;
         }
         if is_broker {
             lifecycle::caught_up(config.node_id);

@@ -71,7 +71,8 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
             seen.add(&kinds::MIRROR_FAILED, format!("{place}: {reason}"), command("--resume"));
         }
         State::Stopping => {
-            let (count, ending) = (topic.unstopped().count(), if topic.is_ending { " and ending" } else { "" });
+            let (count, ending) =
+                (topic.unstopped().count(), if topic.is_ending { " and cannot be resumed" } else { "" });
             let evidence = format!("{place} is STOPPING{ending}; partitions that reject producers: {count}");
             seen.add(&kinds::MIRROR_STOPPING, evidence, command("--stop"));
         }

@@ -45,7 +45,7 @@ kinds! {
         consequence: "Producers to these topics get a retriable error, and fail after their delivery.timeout.ms.",
         cure: "Run the command below, unless that command is already running. It continues the cutover, and prints \
             what the cutover is waiting for. To cancel the cutover, replace --stop with --resume. You cannot cancel if \
-            the topic is shown above as \"STOPPING and ending\".",
+            the topic is shown above as \"STOPPING and cannot be resumed\".",
     }
     MIRROR_PAUSED "mirror-paused" Note {
         title: "Mirroring of a topic is paused",

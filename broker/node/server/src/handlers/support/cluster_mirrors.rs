@@ -40,7 +40,7 @@ fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, Refusal> {
     let alter = OnCluster::listed(Alter);
     let bytes_max = if alter.allows(context) { BODY_BYTES_MAX } else { DESCRIBE_BYTES_MAX };
     let request = if body.len() > bytes_max {
-        Err(format!("the request is larger than {BODY_BYTES_MAX} bytes"))
+        Err(format!("the request is larger than {bytes_max} bytes"))
     } else {
         // The text of the error would quote the body.
         serde_json::from_slice::<Request>(body)
