@@ -16,6 +16,13 @@ fn list(node: &Node, certificate: &str, options: &str) -> Result<String, String>
 }
 
 #[test]
+fn a_posix_class_in_a_principal_mapping_rule_gets_a_warning() {
+    let [mut node] = nodes();
+    node.start(&["ssl.principal.mapping.rules=RULE:^CN=([[:alnum:]]+)$/$1/,DEFAULT"])
+        .logs("seems to use a POSIX class");
+}
+
+#[test]
 fn nodes_and_tools_trust_the_truststore_of_the_jvm() {
     let trust = "-Djavax.net.ssl.trustStore=ca.p12 -Djavax.net.ssl.trustStorePassword=store-secret";
     let revocation = format!("{trust} -Dcom.sun.net.ssl.checkRevocation=true");

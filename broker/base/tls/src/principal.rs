@@ -76,12 +76,6 @@ impl PrincipalRules {
 impl Replace {
     fn new(source: &str, replacement: &str, flag: &str) -> Result<Self, String> {
         let pattern = Pattern::new(source).map_err(|error| error.to_string())?;
-        if source.contains("[[:") {
-            tracing::warn!(
-                "The principal mapping rule {source} seems to use a POSIX class such as [[:alnum:]]. As in Java, this \
-                 syntax matches only the characters between the brackets. Use Java's syntax, such as \\p{{Alnum}}"
-            );
-        }
         let case = match flag {
             "" => str::to_owned,
             "L" => str::to_lowercase,

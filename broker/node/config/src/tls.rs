@@ -11,6 +11,8 @@ use super::{ConfigError, SecurityProtocol, ServerConfig, broker_keys::base_name,
 
 type Keys = BTreeMap<String, String>;
 
+const RULES: &str = "ssl.principal.mapping.rules";
+
 /// By the name of the listener. Clones share their stores.
 #[derive(Debug, Clone, Default)]
 pub struct TlsListeners(BTreeMap<String, TlsListener>);
@@ -45,8 +47,7 @@ impl TlsListeners {
                 return Err("the listener has no certificate: set ssl.keystore.location or ssl.keystore.key".into());
             }
             let keys = of_listener(&config.static_config, name);
-            let rules =
-                PrincipalRules::parse(keys.get("ssl.principal.mapping.rules").map_or("DEFAULT", |rules| rules))?;
+            let rules = PrincipalRules::parse(keys.get(RULES).map_or("DEFAULT", |rules| rules))?;
             Ok(TlsListener {
                 tls: Arc::new(Tls::new(settings)),
                 rules: Arc::new(rules),
@@ -100,6 +101,12 @@ impl TlsListeners {
                 warnings.push(format!(
                     "the listener {name} accepts client certificates from all public certificate authorities: set \
                      ssl.truststore.location"
+                ));
+            }
+            if of_listener(set, name).get(RULES).is_some_and(|rules| rules.contains("[[:")) {
+                warnings.push(format!(
+                    "{RULES} of the listener {name} seems to use a POSIX class such as [[:alnum:]], which Java's \
+                     regular expressions do not have. The rule may match the wrong names: write \\p{{Alnum}} instead"
                 ));
             }
         }
