@@ -61,7 +61,7 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TierError {
     /// It is not in the cache, and the caller does not wait.
-    #[error("the download has not finished")]
+    #[error("the broker is still downloading these records from remote storage")]
     NotYet,
     /// The store failed.
     #[error(transparent)]

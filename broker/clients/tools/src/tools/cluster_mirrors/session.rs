@@ -100,8 +100,8 @@ impl Session<'_> {
             Ok(None) => Ok(None),
             Ok(Some((_, error))) if error.is(CLUSTER_AUTHORIZATION_FAILED) => Err(error),
             Ok(Some((broker, error))) => Ok(Some(format!(
-                "Broker {broker} could not refresh the mirror's topics, configs, ACLs and group offsets from the \
-                 source: {error}"
+                "Broker {broker} could not fetch the topic list, configs, ACLs and group offsets from the source \
+                 cluster: {error}"
             ))),
             Err(error) if error.is_retriable => Ok(Some(format!("No broker could refresh the mirror: {error}"))),
             Err(error) => Err(error),

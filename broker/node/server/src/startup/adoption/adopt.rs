@@ -214,8 +214,8 @@ impl Party for Adoption {
     fn report_wait(&self, nodes: &str) {
         tracing::info!(
             target: LOG,
-            "Waiting for {nodes} to adopt the directories of Apache Kafka (migrate their data to Milena). Stop Kafka \
-             and start Milena on every node. If some nodes no longer exist, list them in {GONE_NODES}"
+            "The migration from Apache Kafka needs every node. Waiting for {nodes}. Stop Kafka and start Milena on \
+             every node. If some nodes no longer exist, list them in {GONE_NODES}"
         );
     }
 }

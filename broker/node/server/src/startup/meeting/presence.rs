@@ -107,7 +107,8 @@ impl Presence {
                     tracing::debug!(target: LOG, "{error}");
                 } else if said != error.to_string() {
                     said = error.to_string();
-                    tracing::error!(target: LOG, "This node continues without ZooKeeper: {said}");
+                    tracing::error!(target: LOG, "This node continues without ZooKeeper. It still serves clients, but new nodes and tools cannot \
+                         find it through ZooKeeper. Cause: {said}");
                 }
                 sleep(LOOK_AGAIN).await;
             }
