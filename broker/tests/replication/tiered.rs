@@ -17,7 +17,7 @@ mod objects;
 
 const KEYS: &str = "remote.log.storage.system.enable=true\nremote.log.manager.task.interval.ms=50\n\
     log.retention.ms=-1\nlog.local.retention.ms=1\nlog.retention.check.interval.ms=50\nlog.initial.task.delay.ms=0\n\
-    log.segment.delete.delay.ms=50\nrsm.config.fetch.chunk.cache.size=1\n";
+    log.segment.delete.delay.ms=50\nrsm.config.fetch.chunk.cache.size=1\nlog.roll.ms=1\n";
 const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
 const PAUSED: &str = "remote.log.orphan.removal.paused";

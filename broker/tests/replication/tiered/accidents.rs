@@ -17,7 +17,6 @@ impl Cluster {
 
     /// Writes each value as a closed segment on these nodes.
     fn close_segments(&self, nodes: &[i32], values: &[&str]) {
-        self.alter_config(ConfigResourceType::Topic, "segment.ms", Some("1"));
         for value in values {
             let mut request = produce_request(BatchBuilder::new(), 1, value);
             let mut batch = BatchBuilder::new();

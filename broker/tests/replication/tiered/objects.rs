@@ -10,7 +10,7 @@ use super::*;
 impl Cluster {
     /// Two uploaded segments, which local retention keeps. Returns their chunks and indexes with their bytes.
     fn with_local_copies() -> (Self, Vec<(PathBuf, Vec<u8>)>) {
-        let cluster = Cluster::with_store("log.roll.ms=1\nfollower.fetch.last.tiered.offset.enable=true\n");
+        let cluster = Cluster::with_store("follower.fetch.last.tiered.offset.enable=true\n");
         cluster.create_topic(&[1, 2]);
         cluster.alter_config(ConfigResourceType::Topic, "local.retention.ms", Some("-2"));
         cluster.alter_config(ConfigResourceType::Topic, "remote.storage.enable", Some("true"));
