@@ -18,7 +18,7 @@ fn list(node: &Node, certificate: &str, options: &str) -> Result<String, String>
 #[test]
 fn a_posix_class_in_a_principal_mapping_rule_gets_a_warning() {
     let [mut node] = nodes();
-    node.start(&["ssl.principal.mapping.rules=RULE:^CN=([[:alnum:]]+)$/$1/,DEFAULT"])
+    node.start(&[MUTUAL, "ssl.principal.mapping.rules=RULE:^CN=([[:alnum:]]+)$/$1/,DEFAULT"])
         .logs("seems to use a POSIX class");
 }
 

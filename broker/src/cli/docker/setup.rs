@@ -65,7 +65,7 @@ impl Setup {
         let refusal = |place: &str, instead: &str| Err(format!("Milena does not read {place}. Mount it as {instead}"));
         let usual = "/bitnami/kafka/config";
         if let Some(dir) = self.variable("KAFKA_MOUNTED_CONF_DIR").filter(|dir| Path::new(dir) != Path::new(usual)) {
-            return refusal(&format!("the directory {dir}, which KAFKA_MOUNTED_CONF_DIR names"), usual);
+            return refusal(&format!("the directory {dir} in KAFKA_MOUNTED_CONF_DIR"), usual);
         }
         if self.find("/opt/bitnami/kafka/conf")?.is_some() {
             return refusal("/opt/bitnami/kafka/conf", usual);

@@ -162,7 +162,7 @@ fn the_host_is_verified_unless_that_is_turned_off() {
         handshake(&showing(file, ""), &lax, host).unwrap();
     }
     fails(principal(&showing("foreign.pem", ""), &lax), "no authority");
-    fails(principal(&showing("alice.pem", ""), &lax), "extensions");
+    fails(principal(&showing("alice.pem", ""), &lax), "extendedKeyUsage lacks serverAuth");
 }
 
 #[test]

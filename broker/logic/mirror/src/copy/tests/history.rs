@@ -200,7 +200,7 @@ fn a_damaged_batch_of_the_source_is_no_divergence() {
     damaged[70] ^= 1;
     world.source = Log::of([Bytes::from(damaged)]);
     world.elect_here();
-    world.check_waits("checksum");
+    world.check_waits("fails its CRC check");
 }
 
 #[test]
