@@ -34,6 +34,7 @@ pub fn make_resident(_: BorrowedFd<'_>, _position: u64, _len: usize) -> bool {
 }
 
 /// Reads through the page cache. The scrubber opens a file by its name to see that it still has one.
+#[expect(clippy::disallowed_methods, reason = "this is a part of the real disk")]
 pub(super) fn open_direct(path: &Path) -> io::Result<File> {
     File::open(path)
 }
