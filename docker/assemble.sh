@@ -19,13 +19,19 @@ mkdir -m 1777 tmp
 
 # The programs that startup scripts and health checks call, and their libraries. BusyBox has the rarer ones.
 install "$here"/milena usr/bin
-mapfile -t coreutils < <(grep '/bin/.' "$debian"/var/lib/dpkg/info/coreutils.list)
+from_busybox=(
+    '\[' arch chgrp echo expand expr factor false fold groups hostid link logname mkfifo mknod nl paste printf pwd rmdir
+    shred stty sync tac test true truncate tty uname unexpand unlink who whoami yes
+)
+mapfile -t coreutils < <(
+    grep '/bin/.' "$debian"/var/lib/dpkg/info/coreutils.list | grep -v -f <(printf '/%s$\n' "${from_busybox[@]}")
+)
 for file in /bin/{bash,busybox,grep,hostname,sed} /usr/bin/getent "${coreutils[@]:?}"; do
     cp "$debian$file" usr/bin
 done
 cp "$debian"/bin/nc.openbsd usr/bin/nc
 ln -s bash usr/bin/sh
-libraries=$(for file in usr/bin/{milena,bash,busybox,cp,expr,grep,nc,sed}; do libraries_of "$file"; done | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
+libraries=$(for file in usr/bin/{milena,bash,busybox,cp,grep,nc,sed}; do libraries_of "$file"; done | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
 for file in $libraries /etc/ssl/certs/ca-certificates.crt /etc/os-release; do
     install -D -m "$(stat -L -c %a "$debian$file")" "$debian$file" ".$file"
 done

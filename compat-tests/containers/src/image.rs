@@ -28,7 +28,7 @@ pub(crate) fn is_small() -> Outcome {
 
 /// Debian lists the files of these packages in different ways. The image has no file of `dpkg`.
 pub(crate) fn has_the_licences_of_its_packages() -> Outcome {
-    let packages = "base-files,bash,busybox,ca-certificates,libc-bin,libc6,libgcc-s1,libgmp10,netcat-openbsd";
+    let packages = "base-files,bash,busybox,ca-certificates,libc-bin,libc6,libgcc-s1,libpcre2-8-0,netcat-openbsd";
     let check = format!("ls {{{packages}}}/copyright && test ! -e dpkg");
     run(&format!("docker run --rm -w /usr/share/doc milena bash -c '{check}'")).map(drop)
 }
