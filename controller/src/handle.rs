@@ -1,50 +1,34 @@
-//! The handle of a controller and the thread that it talks to.
+//! The handle of a node's controller. Behind it is Milena's own quorum, or that of the Apache Kafka which a broker has joined.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
-    thread::JoinHandle,
-};
+mod member;
+
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use milena_metadata::{Call, MetadataImage};
+use milena_metadata::{Call, MetadataImage, Sender};
 use milena_net::listener::ListenerError;
 use milena_storage::{disk::Disk, env::Env};
-use tokio::{
-    runtime::Handle,
-    sync::{mpsc, oneshot, watch},
-    time::Instant,
-};
+use tokio::{runtime::Handle, time::Instant};
 use uuid::Uuid;
 
 use crate::{
-    active::writer::{REQUESTS_MAX, Writer},
     changes::{Changes, Published},
     config::{ControllerConfig, VoterAddress},
-    joining::{admission, participation::PartError},
-    leader_requests::Leader,
-    log::{
-        SET_ASIDE_DIRECTORY,
-        segments::{MetadataLogError, exists},
-    },
+    joining::participation::PartError,
+    kafka::Observer,
+    log::segments::MetadataLogError,
     membership::{
         quorum::QuorumStatus,
         voters::{VoterRefusal, VoterRequest},
     },
     node::NodeId,
-    past::{
-        history::CONTRADICTED,
-        starts::{OLDER_COPY, Starts},
-    },
-    peers::{
-        Peers, answering,
-        message::{Answer as PeerAnswer, Request as PeerRequest, Role},
-        pool::Pool,
-        reversed,
-    },
-    raft::{OpenError, RaftNode, answers::Answers, leaderless, snapshots::SnapshotLimits, succession},
+    past::{history::CONTRADICTED, starts::OLDER_COPY},
+    peers::message::{Answer as PeerAnswer, Request as PeerRequest},
+    raft::OpenError,
     statistics::Statistics,
-    submit::{Request, SubmitError, Submitted},
+    submit::{SubmitError, Submitted},
 };
+use member::Member;
 
 /// Why a controller did not start. Nothing was changed on disk but a torn tail that was cut.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +61,9 @@ pub enum StartError {
     /// Another controller does not talk to this one, or there is none.
     #[error("this node cannot take part in the metadata quorum: {0}")]
     Refused(String),
+    /// Kafka's controllers do not answer, or their metadata cannot be used.
+    #[error("this broker cannot join the Apache Kafka cluster: {0}")]
+    Joining(String),
     /// The other controllers could not reach this one.
     #[error("the controller {0}")]
     Listener(ListenerError),
@@ -118,20 +105,14 @@ pub struct ControllerFailure {
 /// Handle of this node's controller; cheap to clone, usable from any runtime. The last one dropped stops the controller, without waiting for it.
 #[derive(Clone)]
 pub struct Controller {
-    inner: Arc<Inner>,
+    published: Arc<Published>,
+    back_end: BackEnd,
 }
 
-struct Inner {
-    node: RaftNode,
-    leader: Leader,
-    /// That of the controller.
-    runtime: Handle,
-    published: Arc<Published>,
-    peers: Arc<Peers>,
-    env: Env,
-    requests: mpsc::Sender<Request>,
-    stop: watch::Sender<bool>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+#[derive(Clone)]
+enum BackEnd {
+    Own(Arc<Member>),
+    Kafka(Arc<Observer>),
 }
 
 impl Controller {
@@ -144,66 +125,46 @@ impl Controller {
         env: Env,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         // Without the box, every crate that awaits this would compile all of Raft again.
-        Box::pin(Self::open(config, disk, env))
+        Box::pin(async {
+            let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
+            let member = Member::open(config, disk, env, Arc::clone(&published)).await?;
+            Ok(Self { published, back_end: BackEnd::Own(Arc::new(member)) })
+        })
     }
 
-    async fn open(mut config: ControllerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Self, StartError> {
-        config.has_lost_log |= exists(&*disk, &config.dir.join(SET_ASIDE_DIRECTORY))?;
-        let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
-        let starts = Starts::open(&config, Arc::clone(&disk), &env)?;
-        if starts.is_refused() {
-            return Err(StartError::OlderCopy);
-        }
-        let peers = Peers::new(&config, Arc::clone(&published), starts);
-        let (opened, open_result) = oneshot::channel();
-        let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
-        let (stop, stopped) = watch::channel(false);
-        let (inbox_of, clock) = (requests.downgrade(), Arc::clone(&env.clock));
-        let answers = Arc::new(Answers::new(Arc::clone(&peers), Arc::clone(&published), inbox_of, clock));
-        let pool = Arc::new(Pool::new(Arc::clone(&peers)));
+    /// Follows the controllers of a running Apache Kafka, and returns with their current metadata. It changes nothing by itself.
+    pub fn join(config: ControllerConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async {
+            let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
+            let observer = Observer::start(config, Arc::clone(&published)).await.map_err(StartError::Joining)?;
+            Ok(Self { published, back_end: BackEnd::Kafka(Arc::new(observer)) })
+        })
+    }
 
-        let parts = Parts {
-            config,
-            disk,
-            env: env.clone(),
-            published: Arc::clone(&published),
-            peers: Arc::clone(&peers),
-            answers: Arc::clone(&answers),
-            pool: Arc::clone(&pool),
-            inbox,
-            again: requests.downgrade(),
-        };
-        let running = parts.run(stopped, opened);
-        let (runtime, thread) = if env.disk_threads.are_there() {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let handle = runtime.handle().clone();
-            let thread = std::thread::Builder::new().name("controller".to_owned());
-            let run = move || {
-                runtime.block_on(running);
-                // A drop would wait for lookups of host names. That of a stopped container may take ten seconds.
-                runtime.shutdown_background();
-            };
-            (handle, Some(thread.spawn(run)?))
-        } else {
-            tokio::spawn(running);
-            (Handle::current(), None)
-        };
-        // Dropped here, `stop` ends the thread.
-        let node = open_result.await.map_err(|_| StartError::Raft("its thread died".to_owned()))??;
-        let thread = Mutex::new(thread);
-        let leader = Leader { node: node.clone(), answers, pool };
-        let inner = Inner { node, leader, runtime, published, peers, env, requests, stop, thread };
-        Ok(Self { inner: Arc::new(inner) })
+    fn member(&self) -> Option<&Member> {
+        if let BackEnd::Own(member) = &self.back_end { Some(member) } else { None }
+    }
+
+    /// Pending for ever in a joined broker.
+    async fn as_member(&self) -> &Member {
+        match self.member() {
+            Some(member) => member,
+            None => std::future::pending().await,
+        }
     }
 
     /// The id of the cluster that this node belongs to. A new node of several waits until it hears of it. Cancel-safe.
     pub async fn cluster_id(&self) -> String {
-        let mut applied = self.inner.published.applied();
+        let peers = match &self.back_end {
+            BackEnd::Own(member) => &member.peers,
+            BackEnd::Kafka(observer) => return observer.cluster_id(),
+        };
+        let mut applied = self.published.applied();
         loop {
             applied.borrow_and_update();
             let recorded = self.image().cluster.as_ref().map(|cluster| cluster.cluster_id.to_string());
-            if let Some(id) = self.inner.peers.cluster_id().or(recorded) {
-                self.inner.peers.learn_cluster_id(&id);
+            if let Some(id) = peers.cluster_id().or(recorded) {
+                peers.learn_cluster_id(&id);
                 return id;
             }
             // The sender lives as long as this handle.
@@ -213,43 +174,49 @@ impl Controller {
 
     /// With what id this process registers as a broker.
     pub fn incarnation_id(&self) -> Option<Uuid> {
-        self.inner.peers.incarnation_id
+        match &self.back_end {
+            BackEnd::Own(member) => member.peers.incarnation_id,
+            BackEnd::Kafka(observer) => observer.incarnation_id(),
+        }
     }
 
     /// Waits until this node has been kept out of the quorum for [`ControllerConfig::registration_timeout`], and returns the reason. Cancel-safe.
     pub async fn refused(&self) -> String {
-        self.inner.peers.refusals.lasting().await
+        match &self.back_end {
+            BackEnd::Own(member) => member.peers.refusals.lasting().await,
+            BackEnd::Kafka(observer) => observer.failed().await,
+        }
     }
 
     /// Waits until the active controller says that this broker's metadata contradicts its own. No operation of this
     /// node is decided then, until its log is [set aside](crate::set_metadata_aside). Cancel-safe.
     pub async fn contradicted(&self) {
-        self.inner.peers.history.contradicted().await;
+        self.as_member().await.peers.history.contradicted().await;
     }
 
     /// Why other controllers keep this node out at present.
     pub fn refusal(&self) -> Option<String> {
-        self.inner.peers.refusals.oldest()
+        self.member()?.peers.refusals.oldest()
     }
 
     /// Whether a large message, such as a snapshot, has been arriving slowly after `since`.
     pub fn was_receiving(&self, since: Instant) -> bool {
-        *self.inner.peers.last_part.lock() > Some(since)
+        self.member().is_some_and(|member| *member.peers.last_part.lock() > Some(since))
     }
 
     /// Tells the other nodes that this node's broker acts on the metadata up to `offset`: their clients' next requests here see it.
     pub fn put_in_force(&self, offset: i64) {
-        self.inner.published.put_in_force(offset);
+        self.published.put_in_force(offset);
     }
 
     /// The newest applied metadata.
     pub fn image(&self) -> Arc<MetadataImage> {
-        self.inner.published.image()
+        self.published.image()
     }
 
     /// Every change from now on, in order, none lost.
     pub fn changes(&self) -> Changes {
-        self.inner.published.subscribe()
+        self.published.subscribe()
     }
 
     /// Has `call` decided by the active controller and waits until its records are applied on this node.
@@ -258,18 +225,18 @@ impl Controller {
     pub async fn submit<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
         let submitted = self.ask(call, deadline).await?;
         // The leader waits for this node, too, but never long.
-        let applied = tokio::time::timeout_at(deadline, self.inner.published.applied_up_to(submitted.offset)).await;
+        let applied = tokio::time::timeout_at(deadline, self.published.applied_up_to(submitted.offset)).await;
         applied.map(|()| submitted).map_err(|_| SubmitError::TimedOut)
     }
 
     /// As [`Controller::submit`], but this node may lack the records when the answer comes.
     pub async fn ask<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
-        let Call { operation, reply } = call.into();
-        let (answer, receiver) = oneshot::channel();
-        let request = Request { operation, deadline, answer, forwarded: false, sent_after: None };
+        let Call { operation, reply, sender } = call.into();
         let answered = async {
-            self.inner.requests.send(request).await.map_err(|_| SubmitError::Stopped)?;
-            receiver.await.map_err(|_| SubmitError::Stopped)?
+            match &self.back_end {
+                BackEnd::Own(member) => member.ask(operation, deadline).await,
+                BackEnd::Kafka(observer) => observer.ask(operation, sender).await,
+            }
         };
         // A timer of the caller's runtime: a controller that hangs must not take its callers along.
         let submitted = tokio::time::timeout_at(deadline, answered).await.unwrap_or(Err(SubmitError::TimedOut))?;
@@ -285,108 +252,146 @@ impl Controller {
         Ok(Submitted { response, offset: submitted.offset })
     }
 
+    /// The highest version in which a client's request of this API can reach the active controller. It is negative if none can.
+    pub fn highest_version(&self, key: i16) -> i16 {
+        match &self.back_end {
+            BackEnd::Own(_) => i16::MAX,
+            BackEnd::Kafka(observer) => observer.highest_version(key),
+        }
+    }
+
     /// State of the quorum as its leader knows it. `None` unless a leader with a majority responds until `deadline`.
     pub async fn describe_quorum(&self, deadline: Instant) -> Option<QuorumStatus> {
-        match tokio::time::timeout_at(deadline, self.ask_leader(PeerRequest::DescribeQuorum, deadline)).await {
-            Ok(Ok(PeerAnswer::Quorum(quorum))) => Some(quorum),
-            _ => None,
-        }
+        let described = async {
+            match &self.back_end {
+                BackEnd::Own(member) => match member.ask_leader(PeerRequest::DescribeQuorum, deadline).await {
+                    Ok(PeerAnswer::Quorum(quorum)) => Some(quorum),
+                    _ => None,
+                },
+                BackEnd::Kafka(observer) => observer.describe_quorum().await,
+            }
+        };
+        tokio::time::timeout_at(deadline, described).await.ok()?
     }
 
     /// Has the leader change a voter, and waits until the change is committed.
     ///
     /// # Errors
     /// Why the leader refuses, or why there is no answer.
-    pub async fn change_voter(&self, request: VoterRequest, deadline: Instant) -> Result<(), ChangeVoterError> {
-        match self.ask_leader(PeerRequest::ChangeVoter(request), deadline).await? {
-            PeerAnswer::VoterChanged(changed) => changed.map_err(ChangeVoterError::Refused),
-            _ => Err(SubmitError::OutcomeUnknown.into()),
-        }
-    }
-
-    /// On the controller's thread, where connections to the others live.
-    async fn ask_leader(&self, request: PeerRequest, deadline: Instant) -> Result<PeerAnswer, SubmitError> {
-        let leader = self.inner.leader.clone();
-        let asked = self.inner.runtime.spawn(async move { leader.ask(&request, deadline).await });
-        asked.await.unwrap_or(Err(SubmitError::Stopped))
+    pub async fn change_voter(
+        &self,
+        request: VoterRequest,
+        sender: Sender,
+        deadline: Instant,
+    ) -> Result<(), ChangeVoterError> {
+        let changed = match &self.back_end {
+            BackEnd::Own(member) => match member.ask_leader(PeerRequest::ChangeVoter(request), deadline).await? {
+                PeerAnswer::VoterChanged(changed) => changed,
+                _ => return Err(SubmitError::OutcomeUnknown.into()),
+            },
+            BackEnd::Kafka(observer) => {
+                let changed = tokio::time::timeout_at(deadline, observer.change_voter(request, sender, deadline));
+                changed.await.unwrap_or(Err(SubmitError::TimedOut))?
+            }
+        };
+        changed.map_err(ChangeVoterError::Refused)
     }
 
     /// State of the quorum as this node knows it.
     pub fn quorum(&self) -> QuorumStatus {
-        self.inner.node.quorum(self.inner.env.clock.now())
+        match &self.back_end {
+            BackEnd::Own(member) => member.node.quorum(member.env.clock.now()),
+            BackEnd::Kafka(observer) => observer.quorum(),
+        }
     }
 
     /// The node that this one has voted for, or follows, in the present epoch.
     pub fn vote(&self) -> Option<i32> {
-        self.inner.node.vote()
+        self.member()?.node.vote()
     }
 
     /// What this node has counted.
     pub fn statistics(&self) -> &Statistics {
-        &self.inner.peers.statistics
+        match &self.back_end {
+            BackEnd::Own(member) => &member.peers.statistics,
+            BackEnd::Kafka(observer) => &observer.statistics,
+        }
     }
 
-    /// The runtime of the controller's thread, for a check that it makes progress.
+    /// The runtime that follows the metadata, for a check that it makes progress.
     pub fn runtime(&self) -> &Handle {
-        &self.inner.runtime
+        match &self.back_end {
+            BackEnd::Own(member) => &member.runtime,
+            BackEnd::Kafka(observer) => &observer.runtime,
+        }
     }
 
     /// The level of `kraft.version`: 1 if the metadata log names the voters, 0 if only `controller.quorum.voters` does.
     pub fn kraft_version(&self) -> i16 {
-        self.inner.peers.kraft_version()
+        match &self.back_end {
+            BackEnd::Own(member) => member.peers.kraft_version(),
+            BackEnd::Kafka(observer) => observer.kraft_version(),
+        }
     }
 
     /// Whether no change of the voters is under way, as far as this node knows.
     pub fn has_settled_voters(&self) -> bool {
-        self.inner.node.has_settled_voters()
+        self.member().is_none_or(|member| member.node.has_settled_voters())
     }
 
     /// Tells where other controllers listen now. Until the next call this counts more than the metadata log, which controllers that have all moved
     /// cannot change.
     pub fn announce(&self, controllers: Vec<VoterAddress>) {
-        self.inner.peers.announce(controllers);
+        if let Some(member) = self.member() {
+            member.peers.announce(controllers);
+        }
     }
 
     /// Whether others take part in the quorum.
     pub fn has_company(&self) -> bool {
-        self.inner.node.has_company()
+        self.member().is_none_or(|member| member.node.has_company())
     }
 
     /// Waits until others take part in the quorum. Cancel-safe.
     pub async fn in_company(&self) {
-        self.inner.node.in_company().await;
+        if let Some(member) = self.member() {
+            member.node.in_company().await;
+        }
     }
 
     /// Waits until the controller fails; pending for ever if it stops in order. Cancel-safe.
     pub async fn failed(&self) -> ControllerFailure {
-        tokio::select! {
-            reason = self.inner.node.failed() => ControllerFailure { reason },
-            () = self.contradicted() => ControllerFailure { reason: format!("this broker is refused: {CONTRADICTED}") },
-            error = self.outdated() => ControllerFailure { reason: error.to_string() },
-        }
+        let reason = match &self.back_end {
+            BackEnd::Own(member) => tokio::select! {
+                reason = member.node.failed() => reason,
+                () = self.contradicted() => format!("this broker is refused: {CONTRADICTED}"),
+                error = self.outdated() => error.to_string(),
+            },
+            BackEnd::Kafka(observer) => observer.failed().await,
+        };
+        ControllerFailure { reason }
     }
 
-    /// Why Raft has ended on this node, for example after a failed write. No operation can succeed then.
+    /// Why this node gets no more metadata, for example after a failed write.
     pub fn failure(&self) -> Option<ControllerFailure> {
-        self.inner.node.failure().map(|reason| ControllerFailure { reason })
+        let reason = match &self.back_end {
+            BackEnd::Own(member) => member.node.failure(),
+            BackEnd::Kafka(observer) => observer.failure(),
+        };
+        reason.map(|reason| ControllerFailure { reason })
     }
 
     /// Waits until this node's disk is known to be an older copy. Cancel-safe.
     pub async fn outdated(&self) -> StartError {
-        self.inner.peers.starts.until_refused().await;
+        self.as_member().await.peers.starts.until_refused().await;
         StartError::OlderCopy
     }
 
     /// Stops in order: requests under way end with [`SubmitError::Stopped`], the log is closed and synced, the thread has ended. May be called twice.
     pub async fn shutdown(&self) {
-        self.inner.stop.send_replace(true);
-        // The thread drops its end last of all.
-        self.inner.stop.closed().await;
-        let thread = self.inner.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(thread) = thread
-            && thread.join().is_err()
-        {
-            tracing::error!("The controller's thread panicked. This is a bug in Milena, please report it");
+        match &self.back_end {
+            BackEnd::Own(member) => member.shutdown().await,
+            BackEnd::Kafka(observer) => observer.shutdown(),
         }
     }
 }
@@ -400,111 +405,4 @@ pub enum ChangeVoterError {
     /// The leader did not answer.
     #[error(transparent)]
     NoAnswer(#[from] SubmitError),
-}
-
-/// What the thread works with.
-struct Parts {
-    config: ControllerConfig,
-    disk: Arc<dyn Disk>,
-    env: Env,
-    published: Arc<Published>,
-    peers: Arc<Peers>,
-    answers: Arc<Answers>,
-    pool: Arc<Pool>,
-    inbox: mpsc::Receiver<Request>,
-    again: mpsc::WeakSender<Request>,
-}
-
-impl Parts {
-    /// The life of the thread.
-    async fn run(self, mut stopped: watch::Receiver<bool>, opened: oneshot::Sender<Result<RaftNode, StartError>>) {
-        let started = tokio::select! {
-            started = self.start() => started,
-            reason = self.peers.refusals.lasting() => Err(StartError::Refused(reason)),
-            // Whoever waited for the start has gone.
-            _ = stopped.wait_for(|stop| *stop) => return,
-        };
-        let (node, joins_as) = match started {
-            Ok(started) => started,
-            Err(error) => {
-                // The same: there is nobody to tell.
-                let _ = opened.send(Err(error));
-                return;
-            }
-        };
-        let _ = opened.send(Ok(node.clone()));
-
-        let Self { config, env, published, peers, answers, pool, inbox, again, .. } = self;
-        let ways = (Arc::clone(&peers), Arc::clone(&pool));
-        let mut writer = Writer::new(&config, env, node.clone(), Arc::clone(&published), ways, inbox, again);
-        let limits = SnapshotLimits { bytes: config.snapshot_bytes, interval: config.snapshot_interval };
-        let joining = async {
-            if let Some(role) = joins_as {
-                admission::join(&peers, &pool, node.member(), role).await;
-            }
-            let settling = async {
-                let leader = Leader { node: node.clone(), answers, pool: Arc::clone(&pool) };
-                if config.is_controller && peers.is_static() {
-                    leader.introduce(&peers).await;
-                } else if config.is_controller {
-                    leader.settle(&peers, config.joins_by_itself).await;
-                }
-            };
-            // While it asks to be taken in, it says so itself.
-            let complaining = Box::pin(leaderless::complain(&node, &peers, &pool));
-            tokio::join!(Box::pin(settling), complaining, leaderless::search(&node, &peers));
-        };
-        tokio::select! {
-            () = writer.run() => {}
-            () = node.follow_members() => {}
-            () = succession::succeed(&node, &peers) => {}
-            () = node.send_heartbeats() => {}
-            () = node.resign_when_unfit() => {}
-            () = node.resign_when_out_of_reach(config.broker_session_timeout) => {}
-            () = node.keep_voters() => {}
-            () = node.make_snapshots(limits) => {}
-            () = joining => {}
-            // It does not heal: whoever waits is told at once.
-            reason = node.failed() => tracing::error!("The metadata quorum failed: {reason}"),
-            // The others refuse this copy of the metadata log.
-            () = peers.starts.until_refused() => {
-                tracing::error!("The controller is shutting down: {}", StartError::OlderCopy);
-            }
-            () = async {
-                // An error says that the last handle is gone.
-                let _ = stopped.wait_for(|stop| *stop).await;
-                node.hand_over().await;
-            } => {}
-        }
-        drop(writer);
-        if let Err(error) = node.shutdown().await {
-            tracing::error!("The metadata log was not closed cleanly: {error}");
-        }
-        published.close();
-    }
-
-    /// Listens, opens the log and takes part. Others are answered before that, too: new nodes ask each other how to begin.
-    async fn start(&self) -> Result<(RaftNode, Option<Role>), StartError> {
-        let answers = &self.answers;
-        let (listeners, closed) = answering::listen(&self.config).map_err(StartError::Listener)?;
-        if !listeners.is_empty() {
-            self.peers.is_listening.store(true, Ordering::Release);
-            // Ends with the runtime.
-            let clock = Arc::clone(&self.env.clock);
-            tokio::spawn(answering::serve(listeners, clock, Arc::clone(&self.peers), Arc::clone(answers)));
-        }
-        let (disk, published) = (Arc::clone(&self.disk), Arc::clone(&self.published));
-        let opened = RaftNode::open(&self.config, disk, &self.env, published, Arc::clone(&self.peers)).await?;
-        if let Some(error) = closed {
-            if opened.has_others() {
-                return Err(StartError::Listener(error));
-            }
-            tracing::warn!("The controller's listener could not be opened, so this node runs without it: {error}");
-        }
-        answers.begin(opened.node().clone());
-        let joins_as = opened.joins_as();
-        // The same: the controllers may send the log on connections that this node opens.
-        tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(answers)));
-        Ok((opened.run().await?, joins_as))
-    }
 }

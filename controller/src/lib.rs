@@ -8,6 +8,7 @@
 //! anything about partitions' data.
 //!
 //! Each folder uses only those before it: `log`, `membership`, `past`, `peers`, `joining`, `raft`, `active`. `handle` puts them together.
+//! `kafka` takes the place of them all in a broker that has joined a cluster of Apache Kafka.
 //! `adoption` runs before a controller starts, or after it has stopped for good.
 
 mod access;
@@ -21,6 +22,7 @@ mod endpoints;
 pub mod fuzzing;
 mod handle;
 mod joining;
+mod kafka;
 mod leader_requests;
 mod log;
 mod membership;

@@ -115,7 +115,7 @@ impl StandIn {
         self.ask_within(call.into(), REQUEST_TIMEOUT).await
     }
 
-    async fn ask_within<R>(&self, Call { operation, reply }: Call<R>, timeout: Duration) -> Option<R> {
+    async fn ask_within<R>(&self, Call { operation, reply, .. }: Call<R>, timeout: Duration) -> Option<R> {
         let (pool, leader) = (self.pool.lock().upgrade()?, self.heard().leader?);
         let request =
             Request::Submit { operation: Encoded::new(&operation).ok()?, timeout_ms: timeout.as_millis() as u32 };

@@ -46,6 +46,9 @@ pub enum SubmitError {
     /// The reply has the wrong type; whether the operation happened is unknown.
     #[error("the controller returned a response for a different operation than the requested one")]
     WrongReply,
+    /// Nothing was done: a joined broker cannot have Kafka's controller decide this.
+    #[error("{0}")]
+    Unsupported(String),
 }
 
 /// An operation on its way.

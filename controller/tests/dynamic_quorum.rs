@@ -123,11 +123,19 @@ impl Node {
     }
 
     async fn add(&self, through: &Controller) -> Result<(), ChangeVoterError> {
-        through.change_voter(self.request(VoterChange::Add(self.endpoints())), Instant::now() + ENOUGH).await
+        through
+            .change_voter(
+                self.request(VoterChange::Add(self.endpoints())),
+                milena_metadata::Sender::Broker,
+                Instant::now() + ENOUGH,
+            )
+            .await
     }
 
     async fn remove(&self, through: &Controller) -> Result<(), ChangeVoterError> {
-        through.change_voter(self.request(VoterChange::Remove), Instant::now() + ENOUGH).await
+        through
+            .change_voter(self.request(VoterChange::Remove), milena_metadata::Sender::Broker, Instant::now() + ENOUGH)
+            .await
     }
 }
 

@@ -190,7 +190,7 @@ impl Replica {
 }
 
 impl FetchRequest {
-    /// The version that [`FetchRequest::encode`] writes.
+    /// The version that followers send, unless the leader is a Kafka before 4.1.
     pub const FOLLOWERS_VERSION: i16 = 18;
 
     /// Reads a body of version 0 to 18. Bytes after it are ignored.
@@ -216,22 +216,17 @@ impl FetchRequest {
         Ok(request)
     }
 
-    /// Appends the body as a follower sends it: without forgotten partitions and a rack.
-    pub fn encode(&self, body: &mut Vec<u8>) {
+    /// Appends the body as a follower sends it: in version 17 or 18, and without a rack.
+    pub fn encode(&self, body: &mut Vec<u8>, version: i16) {
         body.put_i32(self.max_wait_ms);
         body.put_i32(self.min_bytes);
         body.put_i32(self.max_bytes);
         body.put_i8(self.isolation_level);
         body.put_i32(self.session_id);
         body.put_i32(self.session_epoch);
-        put_uvarint(body, self.topics.len() as u32 + 1);
-        for topic in &self.topics {
-            body.put_slice(topic.id.as_bytes());
-            put_uvarint(body, topic.partitions.len() as u32 + 1);
-            topic.partitions.iter().for_each(|partition| partition.encode(body));
-            body.put_u8(0);
-        }
-        body.put_slice(&[1, 1]);
+        put_topics(body, &self.topics, |body, partition| partition.encode(body, version));
+        put_topics(body, &self.forgotten, |body, index| body.put_i32(*index));
+        body.put_u8(1);
 
         let Replica { id, epoch, incarnation_id, serves_consumers, keeps_waiting, lane, idle_wait_ms } = self.replica;
         let mut state = [0; 13];
@@ -279,7 +274,7 @@ impl FetchPartition {
         Ok(partition)
     }
 
-    fn encode(&self, body: &mut Vec<u8>) {
+    fn encode(&self, body: &mut Vec<u8>, version: i16) {
         body.put_i32(self.index);
         body.put_i32(self.current_leader_epoch);
         body.put_i64(self.fetch_offset);
@@ -289,7 +284,7 @@ impl FetchPartition {
         put_tags(
             body,
             [
-                (true, 1, &self.high_watermark.to_be_bytes()),
+                (version >= 18, 1, &self.high_watermark.to_be_bytes()),
                 (self.has_readers, HAS_READERS, &[]),
                 (self.cleaned > 0, CLEANED, &self.cleaned.to_be_bytes()),
                 (self.stream != Stream::None, STREAM, &self.stream.bytes()),
@@ -309,6 +304,16 @@ fn topics<'a, P>(
         body.skip_tagged_fields()?;
         Ok(FetchTopic { name, id, partitions })
     })
+}
+
+fn put_topics<P>(body: &mut Vec<u8>, topics: &[FetchTopic<P>], put_partition: impl Fn(&mut Vec<u8>, &P)) {
+    put_uvarint(body, topics.len() as u32 + 1);
+    for topic in topics {
+        body.put_slice(topic.id.as_bytes());
+        put_uvarint(body, topic.partitions.len() as u32 + 1);
+        topic.partitions.iter().for_each(|partition| put_partition(body, partition));
+        body.put_u8(0);
+    }
 }
 
 /// Writes the tagged fields that are set. None has 128 bytes.

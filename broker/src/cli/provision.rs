@@ -13,6 +13,7 @@ use kafka_protocol::{
 use milena_client::{text, topic_name};
 use milena_config::environment;
 use milena_metadata::scram::{ITERATIONS, ScramCredential, ScramMechanism};
+use milena_metadata::{Call, Sender};
 use milena_server::node::Node;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,6 +41,12 @@ pub(super) async fn create_scram_user(node: &Node, mechanism: ScramMechanism, us
         }
         return;
     }
+    if node.config.joins_kafka() {
+        // The login would work on all of Kafka's brokers, and outlive a rollback.
+        let name = &user.name;
+        tracing::warn!(target: "milena", "The SCRAM user {name} is not created, because this broker has joined a Kafka cluster");
+        return;
+    }
     let (salt, iterations) = (rand::random::<[u8; 24]>(), *ITERATIONS.start());
     let credential = ScramCredentialUpsertion::default()
         .with_name(text(&user.name))
@@ -48,7 +55,7 @@ pub(super) async fn create_scram_user(node: &Node, mechanism: ScramMechanism, us
         .with_salt(salt.to_vec().into())
         .with_salted_password(mechanism.salted_password(user.password.as_bytes(), &salt, iterations).into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
-    let error = match node.submit((0, request), CONTROLLER_TIMEOUT).await {
+    let error = match node.submit(Call::from((0, request)).sent_by(Sender::Broker), CONTROLLER_TIMEOUT).await {
         Ok(answer) => answer.results.iter().find_map(|row| ResponseError::try_from_code(row.error_code)),
         Err(error) => Some(error),
     };
@@ -140,7 +147,9 @@ pub(super) async fn try_to_create(node: &Node, topic: &CreatableTopic) -> Result
         milena_server::registry::complete_topic(node, &mut topic);
     }
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-    let Ok(answer) = node.submit((7, request), CONTROLLER_TIMEOUT).await else { return Ok(false) };
+    let Ok(answer) = node.submit(Call::from((7, request)).sent_by(Sender::Broker), CONTROLLER_TIMEOUT).await else {
+        return Ok(false);
+    };
     for row in answer.topics {
         let (name, message) = (row.name.0, row.error_message.unwrap_or_default());
         match ResponseError::try_from_code(row.error_code) {

@@ -12,6 +12,7 @@ pub mod delegation_token;
 pub mod group_config;
 pub mod image;
 pub mod integrity;
+pub mod kraft;
 pub mod later_keys;
 pub mod line_limit;
 pub mod log_report;
@@ -30,7 +31,7 @@ pub mod topic_config;
 use uuid::Uuid;
 
 pub use config_def::{ConfigDef, ConfigType};
-pub use decide::{Call, Context, Decision, Operation, Response, decide};
+pub use decide::{Call, Context, Decision, Operation, Response, Sender, decide};
 pub use image::{ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 pub use record::{Record, RecordError};
 

@@ -354,7 +354,9 @@ fn put_outcome(out: &mut BytesMut, outcome: &Result<Submitted, SubmitError>) {
         }
         Err(SubmitError::TimedOut) => out.put_u8(2),
         // Another node's end is no end of the caller's: what became of the operation is as unknown.
-        Err(SubmitError::OutcomeUnknown | SubmitError::Stopped | SubmitError::WrongReply) => out.put_u8(3),
+        Err(
+            SubmitError::OutcomeUnknown | SubmitError::Stopped | SubmitError::WrongReply | SubmitError::Unsupported(_),
+        ) => out.put_u8(3),
         Err(SubmitError::TooLarge { bytes, max }) => {
             out.put_u8(4);
             out.put_u64(*bytes as u64);

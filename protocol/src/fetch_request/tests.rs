@@ -122,7 +122,7 @@ fn a_followers_request_has_the_tags_that_earlier_releases_read() {
     reference.topics[0].partitions[0].unknown_tagged_fields = tags(&[(0x4D4C, &[]), (0x4D4F, &258_i64.to_be_bytes())]);
 
     let mut body = Vec::new();
-    request.encode(&mut body);
+    request.encode(&mut body, 18);
     assert_eq!(FetchRequest::decode(&body, 18), Ok(request));
     assert_eq!(messages::FetchRequest::decode(&mut Bytes::from(body), 18).unwrap(), reference);
 }
@@ -135,7 +135,18 @@ fn streams_and_the_idle_wait_travel_in_tags_that_earlier_releases_skip() {
     request.topics[0].partitions[1].stream = Stream::Reports(-2);
 
     let mut body = Vec::new();
-    request.encode(&mut body);
+    request.encode(&mut body, 18);
     assert_eq!(FetchRequest::decode(&body, 18), Ok(request));
     assert!(messages::FetchRequest::decode(&mut Bytes::from(body), 18).is_ok());
+}
+
+/// Kafka closes the connection if version 17 has the tag of the high watermark.
+#[test]
+fn a_follower_of_kafka_writes_both_versions_with_forgotten_partitions() {
+    for version in [17, 18] {
+        let (request, mut body) = (FetchRequest { rack_id: Arc::default(), ..expected(version) }, Vec::new());
+        assert!(!request.forgotten.is_empty());
+        request.encode(&mut body, version);
+        assert_eq!(FetchRequest::decode(&body, version), Ok(request));
+    }
 }

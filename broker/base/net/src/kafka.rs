@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use milena_protocol::kafka_protocol::ResponseError;
 use milena_protocol::kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
-use milena_protocol::kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
+use milena_protocol::kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion as _, Request, StrBytes};
 use milena_protocol::{api, frame, guard};
 use tokio::time::timeout;
 
@@ -83,6 +83,11 @@ impl Connection {
         self.versions.get(&key).is_some_and(|served| served.contains(&version))
     }
 
+    /// The versions that the server speaks, by API key.
+    pub fn versions(&self) -> &BTreeMap<i16, RangeInclusive<i16>> {
+        &self.versions
+    }
+
     /// What the server says about itself.
     pub async fn api_versions(&mut self, silence: Duration) -> Result<ApiVersionsResponse, RequestError> {
         let request = ApiVersionsRequest::default()
@@ -144,6 +149,20 @@ impl Connection {
         self.receive_body(id, api::response_header_version(key, version), silence).await
     }
 
+    /// The same for a flexible version of any API, also of one that only controllers serve.
+    pub async fn ask_flexible(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: &[u8],
+        silence: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let mut frame = self.next_header(key, version, 2)?;
+        frame.extend_from_slice(body);
+        let id = self.send_frame(&frame, silence).await?;
+        self.receive_body(id, 1, silence).await
+    }
+
     /// Sends a request without waiting for its answer, and returns its correlation id.
     pub async fn send<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<i32, RequestError> {
         let mut frame = self.next_header(R::KEY, version, R::header_version(version))?;
@@ -158,7 +177,7 @@ impl Connection {
         version: i16,
         silence: Duration,
     ) -> Result<R::Response, RequestError> {
-        decode::<R>(self.receive_body(id, api::response_header_version(R::KEY, version), silence).await?, version)
+        decode::<R>(self.receive_body(id, R::Response::header_version(version), silence).await?, version)
     }
 
     fn next_header(&mut self, key: i16, version: i16, header_version: i16) -> Result<BytesMut, RequestError> {

@@ -11,11 +11,9 @@ use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{
     METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SUPPORTED_FEATURES, registered_features,
 };
-use milena_metadata::record::{
-    AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
-};
-use milena_metadata::topic_config::removed_definition;
-use milena_metadata::{ConfigResourceType, MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
+use milena_metadata::kraft::keep_as_kafka_acts;
+use milena_metadata::record::{AdoptedRecord, BrokerFeature, FeatureLevelRecord, RegisterBrokerRecord};
+use milena_metadata::{ConfigResourceType, MetadataImage, Record};
 
 use crate::kraft::KraftLog;
 use crate::names::Names;
@@ -23,11 +21,6 @@ use crate::release::KAFKA_4_1;
 use crate::{Findings, OWN_FEATURES, Refusal};
 pub use dirs::check_dirs;
 pub use report::report;
-
-/// The lowest `metadata.version` that only Kafka 4 runs.
-const KAFKA_4: i16 = 22;
-
-const TIMESTAMP_DIFFERENCE: &str = "log.message.timestamp.difference.max.ms";
 
 /// Checks Kafka's image, and returns the one that Milena begins with. It has no `Cluster` record. Pure.
 pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
@@ -44,18 +37,14 @@ pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
     }
 
     records.retain_mut(|record| {
-        match record {
-            Record::Config(config) if kafka.features.metadata_version() >= KAFKA_4 => {
-                // Kafka 4 ignores the removed keys that are still in its log, and Milena would apply them.
-                let is_of_topic = config.resource_type == ConfigResourceType::Topic.id();
-                return !(is_of_topic && removed_definition(&config.name).is_some())
-                    && &*config.name != TIMESTAMP_DIFFERENCE;
+        if let Record::RegisterBroker(broker) = record {
+            // A Milena that had joined registered under Kafka's rules, as any other broker.
+            broker.features.retain(|feature| !feature.name.starts_with(OWN_FEATURES));
+            if !broker.fenced {
+                await_successor(broker);
             }
-            Record::RegisterBroker(broker) if !broker.fenced => await_successor(broker),
-            Record::Partition(partition) => forget_unknown_directories(partition),
-            _ => {}
         }
-        true
+        keep_as_kafka_acts(record, kafka.features.metadata_version())
     });
 
     let adopted = AdoptedRecord { end_offset: log.end_offset, epoch: log.epoch, kept_features: Vec::new() };
@@ -85,17 +74,8 @@ fn await_successor(broker: &mut RegisterBrokerRecord) {
     }));
 }
 
-/// Milena takes every directory but the unassigned one for a disk.
-fn forget_unknown_directories(partition: &mut PartitionRecord) {
-    if partition.directories.len() != partition.replicas.len() {
-        partition.directories = vec![UNASSIGNED_DIRECTORY; partition.replicas.len()];
-    }
-    for directory in partition.directories.iter_mut().filter(|directory| **directory == MIGRATING_DIRECTORY) {
-        *directory = UNASSIGNED_DIRECTORY;
-    }
-}
-
-fn check(image: &MetadataImage) -> Findings {
+/// What forbids Milena to act on this metadata of Kafka. Pure.
+pub fn check(image: &MetadataImage) -> Findings {
     let mut findings = Findings::default();
     let is_supported = |name: &str, level| supported(name).is_some_and(|levels| levels.contains(&level));
 

@@ -6,14 +6,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::compression::decompress;
+use milena_metadata::kraft::BATCH_BYTES_MAX;
 use milena_protocol::record_batch::BATCH_HEADER_BYTES;
-use milena_protocol::records::{RecordView, records};
-use milena_protocol::{BatchHeader, BatchView, Codec};
+use milena_protocol::{BatchHeader, BatchView};
 use milena_storage::disk::{Disk, DiskFile, Open};
 
-/// Kafka's controller writes at most 8 MiB.
-const BATCH_BYTES_MAX: usize = 64 << 20;
 const READ_BYTES: usize = 256 << 10;
 
 /// A file of record batches.
@@ -81,23 +78,6 @@ impl BatchFile {
         }
         Ok((position - self.buffer_position) as usize)
     }
-}
-
-/// Calls `visit` with each record of a batch. `malformed` makes the error for records that cannot be read.
-pub(crate) fn each_record<E>(
-    batch: &BatchView<'_>,
-    malformed: impl Fn() -> E,
-    mut visit: impl FnMut(RecordView<'_>) -> Result<(), E>,
-) -> Result<(), E> {
-    let decompressed;
-    let bytes = match batch.header().attributes.codec().map_err(|_| malformed())? {
-        Codec::None => batch.record_bytes(),
-        codec => {
-            decompressed = decompress(codec, batch.record_bytes(), BATCH_BYTES_MAX).map_err(|_| malformed())?;
-            &decompressed
-        }
-    };
-    records(bytes, batch.header().records_count).try_for_each(|record| visit(record.map_err(|_| malformed())?))
 }
 
 /// The base offset in the name of a segment's `.log` file.

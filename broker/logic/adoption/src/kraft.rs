@@ -3,20 +3,17 @@
 //! No file is changed, and Kafka may be running. Kafka stores no commit point, so the whole log counts. Only the last segment
 //! may end in a torn batch or in zeros. Source: `KafkaRaftLog`, `Snapshots`, `BootstrapMetadata`.
 
-mod replay;
-pub(crate) mod voters;
-
 use std::io;
 use std::path::{Path, PathBuf};
 
 use milena_metadata::MetadataImage;
+pub use milena_metadata::kraft::Voter;
+use milena_metadata::kraft::{Replay, ReplayError};
 use milena_protocol::{BatchHeader, BatchView};
 use milena_storage::disk::{DirEntry, Disk};
 
 use crate::Refusal;
 use crate::batches::{BatchFile, number, segment_base_offset};
-use replay::Replay;
-pub use voters::Voter;
 
 /// The directory of the log, in Kafka's `metadata.log.dir`.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
@@ -49,6 +46,17 @@ pub enum ReadError {
     /// The cluster cannot move.
     #[error(transparent)]
     Refused(#[from] Refusal),
+}
+
+impl From<ReplayError> for ReadError {
+    fn from(error: ReplayError) -> Self {
+        let remedy = match error {
+            ReplayError::Corrupt(reason) => return Self::Damaged(reason),
+            ReplayError::Unknown(_) => "Milena reads the logs of Apache Kafka 3.3 to 4.4. Try a newer Milena",
+            ReplayError::Migrating => "Finish or revert the migration to KRaft with Kafka",
+        };
+        Refusal::new(error.to_string(), remedy).into()
+    }
 }
 
 impl ReadError {
@@ -97,9 +105,9 @@ pub fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> Result<KraftLog, ReadEr
             break;
         }
         if disk.exists(&bootstrap).map_err(ReadError::of_disk(&bootstrap))? {
-            let mut replay = Replay::new();
+            let mut replay = Replay::of_stored_log();
             read_snapshot(disk, &bootstrap, &mut replay)?;
-            log.image = replay.finish(log.end_offset, log.epoch)?.image;
+            log.image = replay.image(log.end_offset, log.epoch)?;
         }
     }
     Ok(log)
@@ -124,7 +132,7 @@ fn snapshot_id(name: &str) -> Option<(i64, i32)> {
 }
 
 fn read_listed(disk: &dyn Disk, dir: &Path, listing: &[DirEntry]) -> Result<KraftLog, ReadError> {
-    let mut replay = Replay::new();
+    let mut replay = Replay::of_stored_log();
     let snapshot = listing.iter().filter_map(|entry| snapshot_id(&entry.name)).max();
     if let Some((end_offset, epoch)) = snapshot {
         read_snapshot(disk, &dir.join(snapshot_name(end_offset, epoch)), &mut replay)?;
@@ -157,7 +165,8 @@ fn read_listed(disk: &dyn Disk, dir: &Path, listing: &[DirEntry]) -> Result<Kraf
             return Err(ReadError::damaged(path, &format!("the batch at byte {position} is invalid")));
         }
     }
-    walk.replay.finish(walk.end_offset, walk.epoch)
+    let Walk { replay, end_offset, epoch, .. } = walk;
+    Ok(KraftLog { epoch, end_offset, image: replay.image(end_offset, epoch)?, voters: replay.voters().map(Vec::from) })
 }
 
 fn is_of_kraft(header: &BatchHeader) -> bool {
@@ -172,7 +181,7 @@ fn read_snapshot(disk: &dyn Disk, path: &Path, replay: &mut Replay) -> Result<()
         if next_offset.replace(batch.header().next_offset()).is_some_and(|next| next != batch.header().base_offset) {
             return Err(ReadError::damaged(path, "a batch is missing"));
         }
-        replay.batch(&batch, i64::MIN).map_err(|error| error.in_file(path))?;
+        replay.batch(&batch, i64::MIN).map_err(|error| ReadError::from(error).in_file(path))?;
     }
 
     match file.stopped_at() {

@@ -5,6 +5,7 @@
 pub mod adopt;
 mod batches;
 mod gone;
+pub mod join;
 pub mod kraft;
 mod names;
 mod networks;

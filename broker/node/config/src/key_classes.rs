@@ -150,10 +150,11 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 24] = [
 ];
 
 /// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
-const SPOKEN_FOR: [&str; 15] = [
+const SPOKEN_FOR: [&str; 16] = [
     legacy::TIMESTAMP_DIFFERENCE,
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
+    "adoption.join",
     "mirror.aws.node.credentials.enable",
     "super.users",
     "allow.everyone.if.no.acl.found",

@@ -85,9 +85,10 @@ impl Origins {
 }
 
 /// Keys that Kafka's table lacks and that hold no secret.
-const PUBLIC: [&str; 13] = [
+const PUBLIC: [&str; 14] = [
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
+    "adoption.join",
     "mirror.aws.node.credentials.enable",
     "advertised.host.name",
     "advertised.port",

@@ -122,6 +122,11 @@ impl ServerConfig {
         named > 1 || !(broker && controller)
     }
 
+    /// `adoption.join`: whether this broker runs under the controllers of an Apache Kafka.
+    pub fn joins_kafka(&self) -> bool {
+        self.text("adoption.join").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
     /// `schema.registry.topic`.
     pub fn schema_topic(&self) -> &str {
         self.text("schema.registry.topic").unwrap_or("_schemas")

@@ -1,5 +1,7 @@
 //! Questions to other brokers, in Kafka's protocol, on the listener that `inter.broker.listener.name` names.
 
+mod list_offsets;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -7,8 +9,9 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader};
-use kafka_protocol::protocol::{Encodable, StrBytes};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
+use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
+use milena_metadata::image::MILENA_VERSION;
 use milena_net::{Connector, PeerStream};
 use milena_protocol::{Offset, api, frame, guard};
 use parking_lot::Mutex;
@@ -16,6 +19,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::replica::Replicas;
+pub(crate) use list_offsets::log_bounds;
 
 /// How long an answer may take. Markers wait for the disks of the other broker.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,6 +34,44 @@ pub const REPLICA_CHECK: i16 = 0x4D45;
 pub const SOFTWARE_NAME: &str = "milena";
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
+/// The version of ApiVersions that shows Milena's feature.
+const FEATURES_VERSION: i16 = 4;
+
+/// The program at the other end of a connection.
+#[derive(Debug)]
+pub(crate) enum Program {
+    Milena,
+    /// With its highest version of each API.
+    Kafka(BTreeMap<i16, i16>),
+}
+
+impl Program {
+    fn of(response: &ApiVersionsResponse) -> Self {
+        if response.supported_features.iter().any(|feature| &*feature.name == MILENA_VERSION) {
+            return Self::Milena;
+        }
+        Self::Kafka(response.api_keys.iter().map(|api| (api.api_key, api.max_version)).collect())
+    }
+
+    pub(crate) fn is_kafka(&self) -> bool {
+        matches!(self, Self::Kafka(_))
+    }
+
+    /// The version to send: `highest`, unless a Kafka is too old for it.
+    pub(crate) fn version(&self, key: ApiKey, highest: i16) -> i16 {
+        match self {
+            Self::Milena => highest,
+            Self::Kafka(versions) => versions.get(&(key as i16)).map_or(highest, |served| highest.min(*served)),
+        }
+    }
+}
+
+/// A connection to another broker.
+#[derive(Debug)]
+pub(crate) struct Peer {
+    pub(crate) stream: PeerStream,
+    pub(crate) program: Program,
+}
 
 /// Connections of this broker to others. Each carries one request at a time.
 #[derive(Debug)]
@@ -41,7 +83,7 @@ pub struct Brokers {
     connector: Connector,
     replicas: Arc<Replicas>,
     /// Connections that wait for their next request, by broker and its epoch: a broker that restarted is another one.
-    idle: Mutex<BTreeMap<(i32, i64), Vec<PeerStream>>>,
+    idle: Mutex<BTreeMap<(i32, i64), Vec<Peer>>>,
     /// Why the last connection of a fetcher failed, by the id of its leader.
     pub unreachable_leaders: Mutex<BTreeMap<i32, String>>,
 }
@@ -83,20 +125,38 @@ impl Brokers {
         version: i16,
         body: &[u8],
     ) -> io::Result<Bytes> {
-        let (epoch, ..) = self.address(broker)?;
-        let mut stream = match self.take((broker, epoch)) {
-            Some(stream) => stream,
-            None => self.connect(broker, None).await?,
-        };
+        let (epoch, mut peer) = self.take_or_connect(broker).await?;
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-            self.keep((broker, epoch), stream);
+            self.keep((broker, epoch), peer);
             return Err(io::ErrorKind::TimedOut.into());
         }
 
-        let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(&mut stream, self.id, key, version, body)).await;
-        let answer = answered.map_err(|_| io::ErrorKind::TimedOut)??;
-        self.keep((broker, epoch), stream);
+        let answer = exchange(&mut peer.stream, self.id, key, version, body).await?;
+        self.keep((broker, epoch), peer);
         Ok(answer)
+    }
+
+    /// The version in which `broker` gets a request: `highest`, unless it is a Kafka that is too old for it.
+    ///
+    /// # Errors
+    /// The broker cannot be reached.
+    pub async fn version(&self, broker: i32, key: ApiKey, highest: i16) -> io::Result<i16> {
+        if !self.replicas.image().runs_kafka(broker) {
+            return Ok(highest);
+        }
+        let (epoch, peer) = Box::pin(self.take_or_connect(broker)).await?;
+        let version = peer.program.version(key, highest);
+        self.keep((broker, epoch), peer);
+        Ok(version)
+    }
+
+    /// A connection, and the epoch of the broker at its other end.
+    async fn take_or_connect(&self, broker: i32) -> io::Result<(i64, Peer)> {
+        let (epoch, ..) = self.address(broker)?;
+        match self.take((broker, epoch)) {
+            Some(peer) => Ok((epoch, peer)),
+            None => Ok((epoch, self.connect(broker, None).await?)),
+        }
     }
 
     /// The high watermark of each partition that `broker` leads, by topic id and index.
@@ -104,6 +164,11 @@ impl Brokers {
     /// # Errors
     /// It does not answer, refuses, or is of a release without this request.
     pub async fn high_watermarks(&self, broker: i32, partitions: &[(Uuid, i32)]) -> io::Result<Vec<Option<Offset>>> {
+        let image = self.replicas.image();
+        if image.runs_kafka(broker) {
+            return Box::pin(list_offsets::high_watermarks(self, &image, broker, partitions)).await;
+        }
+
         let mut body = Vec::new();
         for (topic_id, index) in partitions {
             body.put_u128(topic_id.as_u128());
@@ -121,7 +186,7 @@ impl Brokers {
     ///
     /// # Errors
     /// The broker is not alive, does not accept it in time, or its address leads to another broker.
-    pub async fn connect(&self, broker: i32, receive_buffer_bytes: Option<u32>) -> io::Result<PeerStream> {
+    pub(crate) async fn connect(&self, broker: i32, receive_buffer_bytes: Option<u32>) -> io::Result<Peer> {
         let mut connector = self.connector.clone();
         connector.setup.receive_buffer_bytes = receive_buffer_bytes;
         let mut changes = self.replicas.changes();
@@ -131,7 +196,7 @@ impl Brokers {
         let open = async {
             let mut stream = connector.open(&host, port).await?;
             let checked = tokio::time::timeout(ANSWER_TIMEOUT, self.check_identity(&mut stream, broker)).await;
-            checked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?.map(|()| stream)
+            checked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?.map(|program| Peer { stream, program })
         };
         tokio::select! {
             biased;
@@ -142,23 +207,46 @@ impl Brokers {
 
     /// Fails if another broker answers. A cache of DNS may name an address that has passed to another broker, and the
     /// connection would outlive that mistake. An earlier release answers UNSUPPORTED_VERSION, and passes.
-    async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<()> {
-        let expected = ApiVersionsRequest::default()
+    async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<Program> {
+        let anonymous = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
-            .with_cluster_id(Some(StrBytes::from_string(self.cluster_id.clone())))
-            .with_node_id(broker);
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let cluster_id = StrBytes::from_string(self.cluster_id.clone());
+        let expected = anonymous.clone().with_cluster_id(Some(cluster_id)).with_node_id(broker);
+
+        let mut version = IDENTITY_VERSION;
+        let (error, mut answer) = self.api_versions(stream, &expected, version).await?;
+        if error == Some(ResponseError::RebootstrapRequired) {
+            return Err(io::Error::other("a different broker responds at its address than the metadata lists"));
+        }
+        if !self.replicas.image().is_joined {
+            return Ok(Program::Milena);
+        }
+
+        if error == Some(ResponseError::UnsupportedVersion) {
+            version = FEATURES_VERSION;
+            (_, answer) = self.api_versions(stream, &anonymous, version).await?;
+        }
+        guard::check_response(api::API_VERSIONS, version, &answer).map_err(invalid)?;
+        let response = ApiVersionsResponse::decode(&mut answer, version).map_err(io::Error::other)?;
+        ResponseError::try_from_code(response.error_code).map_or(Ok(Program::of(&response)), |it| Err(invalid(it)))
+    }
+
+    /// Returns the error and the unchecked body of the response.
+    async fn api_versions(
+        &self,
+        stream: &mut PeerStream,
+        asked: &ApiVersionsRequest,
+        version: i16,
+    ) -> io::Result<(Option<ResponseError>, Bytes)> {
         let mut body = Vec::new();
-        expected.encode(&mut body, IDENTITY_VERSION).map_err(io::Error::other)?;
-        stream.send(&request(self.id, api::API_VERSIONS, IDENTITY_VERSION, &body)?).await?;
+        asked.encode(&mut body, version).map_err(io::Error::other)?;
+        stream.send(&request(self.id, api::API_VERSIONS, version, &body)?).await?;
 
         // In every version, the error code follows a header of version 0.
         let mut answer = stream.receive(ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         frame::parse_response_header(&mut answer, 0).map_err(invalid)?;
-        if answer.try_get_i16() == Ok(ResponseError::RebootstrapRequired.code()) {
-            return Err(io::Error::other("a different broker responds at its address than the metadata lists"));
-        }
-        Ok(())
+        Ok((answer.clone().try_get_i16().ok().and_then(ResponseError::try_from_code), answer))
     }
 
     /// Returns the address of another broker for an error message, or the reason why it has none.
@@ -181,24 +269,27 @@ impl Brokers {
         address.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn take(&self, broker: (i32, i64)) -> Option<PeerStream> {
+    fn take(&self, broker: (i32, i64)) -> Option<Peer> {
         let mut idle = self.idle.lock();
-        let streams = idle.get_mut(&broker)?;
-        streams.retain_mut(|stream| stream.is_idle() && !stream.is_expiring());
-        streams.pop()
+        let peers = idle.get_mut(&broker)?;
+        peers.retain_mut(|Peer { stream, .. }| stream.is_idle() && !stream.is_expiring());
+        peers.pop()
     }
 
-    fn keep(&self, broker: (i32, i64), stream: PeerStream) {
+    fn keep(&self, broker: (i32, i64), peer: Peer) {
         let mut idle = self.idle.lock();
         idle.retain(|(id, epoch), _| *id != broker.0 || *epoch == broker.1);
-        idle.entry(broker).or_default().push(stream);
+        idle.entry(broker).or_default().push(peer);
     }
 }
 
 async fn exchange(stream: &mut PeerStream, from: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
-    stream.send(&request(from, key, version, body)?).await?;
-    let answer = stream.receive(ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-    body_of_answer(answer, key, version)
+    let exchanged = async {
+        stream.send(&request(from, key, version, body)?).await?;
+        stream.receive(ANSWER_BYTES_MAX).await
+    };
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, exchanged).await.map_err(|_| io::ErrorKind::TimedOut)??;
+    body_of_answer(answer.ok_or(io::ErrorKind::UnexpectedEof)?, key, version)
 }
 
 /// The frame of a request. `client` is who asks: for a broker its id.

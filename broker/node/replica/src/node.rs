@@ -124,6 +124,6 @@ pub fn code_of(error: &SubmitError) -> ResponseError {
         SubmitError::TimedOut => ResponseError::RequestTimedOut,
         SubmitError::TooLarge { .. } => ResponseError::PolicyViolation,
         SubmitError::DiskFull => ResponseError::KafkaStorageError,
-        SubmitError::WrongReply => ResponseError::UnknownServerError,
+        SubmitError::WrongReply | SubmitError::Unsupported(_) => ResponseError::UnknownServerError,
     }
 }

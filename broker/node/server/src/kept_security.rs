@@ -15,6 +15,8 @@ use milena_storage::disk::{Disk, Open};
 use rustix::fs::{Mode, fchmod, fstat};
 
 const FILE: &str = "security.properties";
+/// A joined broker has no metadata log, and keeps the copy in its metadata log dir.
+pub(crate) const JOINED_FILE: &str = "milena-security.properties";
 const LOGGER: &str = "kafka.server.DynamicBrokerConfig";
 
 type Keys = BTreeMap<String, String>;
@@ -24,11 +26,30 @@ type Keys = BTreeMap<String, String>;
 /// # Errors
 /// The copy cannot be read or used. `server.properties` is no fallback: its truststore may still trust a removed certificate authority.
 pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()> {
+    apply_file(disk, config, &path(config))
+}
+
+/// The same for the copy of a broker that was joined, and whose configuration no longer says so.
+pub(crate) fn apply_joined(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()> {
+    apply_file(disk, config, &config.metadata_log_dir.join(JOINED_FILE))
+}
+
+/// Puts the copy of a broker that was joined into the directory of its first metadata log.
+pub(crate) fn carry_over(disk: &dyn Disk, config: &ServerConfig, dir: &Path) -> io::Result<()> {
+    let kept = read(disk, &config.metadata_log_dir.join(JOINED_FILE))?;
+    if kept.is_empty() { Ok(()) } else { write(disk, &dir.join(FILE), &kept) }
+}
+
+/// Whether this node has any such config.
+pub(crate) fn is_used(config: &ServerConfig, image: &MetadataImage) -> bool {
+    is_secured(config) && !kept(config, image).is_empty()
+}
+
+fn apply_file(disk: &dyn Disk, config: &mut ServerConfig, path: &Path) -> io::Result<()> {
     if !is_secured(config) {
         return Ok(());
     }
-    let path = path(config);
-    let kept = read(disk, &path).map_err(|error| {
+    let kept = read(disk, path).map_err(|error| {
         let remedy = "This file stores the node's dynamic configs for TLS and SASL. Make it readable, or remove it to \
             start with the values from the configuration file";
         io::Error::new(error.kind(), format!("cannot read {}: {error}. {remedy}", path.display()))
@@ -115,7 +136,8 @@ fn is_secured(config: &ServerConfig) -> bool {
 }
 
 fn path(config: &ServerConfig) -> PathBuf {
-    config.metadata_log_dir.join(METADATA_DIRECTORY).join(FILE)
+    let home = &config.metadata_log_dir;
+    if config.joins_kafka() { home.join(JOINED_FILE) } else { home.join(METADATA_DIRECTORY).join(FILE) }
 }
 
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Keys> {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_adoption::join;
 use milena_config::readvertised;
 use milena_controller::Changes;
 use milena_metadata::ConfigResourceType;
-use milena_metadata::image::ScramImage;
+use milena_metadata::image::{MetadataImage, ScramImage};
 use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
@@ -52,6 +53,9 @@ pub(crate) async fn apply_all(
         if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker) {
             milena_replica::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
         }
+        if change.image.is_joined && !change.delta.configs.is_empty() {
+            log_new_refusals(&node.image(), &change.image);
+        }
         if change.delta.mirrors {
             milena_replica::env::blocking(|| kept_security::hide_mirrors(&*disk, &node.config, &change.image));
         }
@@ -80,6 +84,18 @@ pub(crate) async fn apply_all(
         if let Some(listeners) = advertised {
             lifecycle::readvertised(&listeners);
         }
+    }
+}
+
+/// Kafka's controller accepts configs with which a joined broker would not have started.
+fn log_new_refusals(before: &MetadataImage, after: &MetadataImage) {
+    let (known, found) = (join::check(before).refusals, join::check(after).refusals);
+    for refusal in found.iter().filter(|refusal| !known.contains(refusal)) {
+        tracing::error!(
+            target: "milena.moving",
+            "The cluster now has a setting that this joined broker cannot apply, and that prevents its next startup: \
+             {refusal}"
+        );
     }
 }
 

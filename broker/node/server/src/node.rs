@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use kafka_protocol::ResponseError;
 use milena_config::ServerConfig;
-use milena_metadata::decide::{AutoCreatedTopic, Call};
+use milena_metadata::decide::{AutoCreatedTopic, Call, Sender};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
@@ -184,15 +184,16 @@ impl Node {
     /// Creates a coordinator's topic unless it exists. After a failure, which is logged, it is still missing.
     pub(crate) async fn ensure_internal_topic(&self, name: &str) {
         if self.image().topics.by_name(name).is_none() {
-            Box::pin(self.create_topics_automatically(vec![name.to_owned()], None)).await;
+            Box::pin(self.create_topics_automatically(vec![name.to_owned()], Sender::Broker, None)).await;
         }
     }
 
-    /// Creates topics that somebody asked for; internal ones with their own configuration. They count against the quota of `payer`.
+    /// Creates topics that `sender` asked for; internal ones with their own configuration. They count against the quota of `payer`.
     /// The topic of the schema registry is created apart, and has no row in the result. Nor has a name that a mirror copies.
     pub async fn create_topics_automatically(
         &self,
         mut names: Vec<String>,
+        sender: Sender,
         payer: Option<QuotaClient>,
     ) -> Vec<AutoCreatedTopic> {
         let image = self.image();
@@ -226,7 +227,7 @@ impl Node {
 
         let names = names.into_iter().map(Arc::from).collect();
         let wanted = self.auto_creation.request(names).await;
-        match self.submit(Call::from(wanted).charged_to(payer), CONTROLLER_TIMEOUT).await {
+        match self.submit(Call::from(wanted).sent_by(sender).charged_to(payer), CONTROLLER_TIMEOUT).await {
             Ok(topics) => {
                 topics.iter().filter(|topic| topic.error_code != 0).for_each(|topic| self.complain(topic));
                 topics

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use milena_config::jvm::ONLY_IPV4;
 use milena_config::{Bind, LiveConfig, ServerConfig, Voter, stored_listeners};
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
@@ -49,6 +50,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+use adoption::join;
 pub use check::{check, check_security};
 pub use error::StartError;
 use meeting::Presence;
@@ -84,8 +86,11 @@ const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
-    if let Some(source) = adoption::source_at_start(&config, &*disk)?
-        && !crate::bootstrap_records::unpack_snapshot(&*disk, &config.metadata_log_dir)?
+    if config.joins_kafka() {
+        join::prepare(&mut config, &*disk).map_err(StartError::Moving)?;
+    } else if let Some(source) = adoption::source_at_start(&config, &*disk)?
+        && (join::has_joined(&config, &*disk)?
+            || !crate::bootstrap_records::unpack_snapshot(&*disk, &config.metadata_log_dir)?)
     {
         let dir = config.metadata_log_dir.display().to_string();
         Box::pin(adoption::adopt(config.clone(), source, &disk, &env))
@@ -100,6 +105,8 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     }
     let store = config.remote.as_ref().map(|remote| milena_object_store::open(&remote.location)).transpose()?;
     let mut listeners = bind(&config)?;
+    let entering = config.joins_kafka().then(|| Box::pin(join::enter(&mut config, &sasl, &disk)));
+    let kafka = OptionFuture::from(entering).await.transpose().map_err(StartError::Moving)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
     let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
@@ -120,7 +127,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
 
     let (stop, stopped) = watch::channel(false);
     let mut duties = JoinSet::new();
-    let opened = Opened { config, disk: Arc::clone(&disk), directories, env, store };
+    let opened = Opened { config, disk: Arc::clone(&disk), directories, env, store, kafka };
     let joined = opened.join(&of_quorum, presence.as_ref(), &listeners, &mut duties, &stopped).await?;
     let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
     let node = opened.into_node(&joined, sasl, to_brokers)?;
@@ -166,6 +173,8 @@ struct Opened {
     directories: Arc<Directories>,
     env: Env,
     store: Option<Arc<dyn Store>>,
+    /// Kafka's controllers, if the broker joins them.
+    kafka: Option<Controller>,
 }
 
 /// What a node has once it belongs to its cluster.
@@ -187,13 +196,16 @@ impl Opened {
         duties: &mut JoinSet<()>,
         stopped: &watch::Receiver<bool>,
     ) -> Result<Joined, StartError> {
-        let Self { config, disk, directories, env, .. } = self;
+        let Self { config, disk, directories, env, kafka, .. } = self;
         let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
         let usable = directories.iter().filter(|directory| !directory.health.is_offline());
         let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
         let (controller, cluster_id, broker_epoch) = loop {
-            let controller = Controller::start(of_quorum.clone(), Arc::clone(disk), env.clone()).await?;
+            let controller = match kafka {
+                Some(kafka) => kafka.clone(),
+                None => Controller::start(of_quorum.clone(), Arc::clone(disk), env.clone()).await?,
+            };
             if let Some(presence) = presence {
                 duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
             }
@@ -204,7 +216,9 @@ impl Opened {
             }
 
             let is_replaced = of_quorum.has_lost_log || replaced_metadata::is_noted(&**disk, home)?;
-            let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced);
+            let lacks_log =
+                kafka.is_some() && join::lacks_eligible_log(&controller.image(), config.node_id, directories);
+            let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced && !lacks_log);
             let registering = register(config, &controller, &cluster_id, &directory_ids, previous_epoch, listeners);
             if let Some(broker_epoch) = unless_contradicted(&controller, registering).await? {
                 lifecycle::registered(config.node_id, broker_epoch);
@@ -232,7 +246,7 @@ impl Opened {
 
     /// Opens the logs, and makes the parts that handlers use.
     fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
-        let Self { config, disk, directories, env, store } = self;
+        let Self { config, disk, directories, env, store, .. } = self;
         let (controller, broker_epoch) = (joined.controller.clone(), joined.broker_epoch);
         let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
         let live = Arc::new(LiveConfig::new(&config));

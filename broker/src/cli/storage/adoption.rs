@@ -47,7 +47,7 @@ pub(super) fn release(arguments: &Arguments) -> Result<(), String> {
     run(arguments, async |Loaded { config, .. }| {
         let env = milena_replica::env::system();
         if arguments.dry_run {
-            return show(&adoption::rehearse_release(config, &env)?, "Apache Kafka");
+            return show(&adoption::rehearse_release(config, &env).await?, "Apache Kafka");
         }
         if let Some(owner) = adoption::owner_below_root(&config) {
             let dir = config.metadata_log_dir.display();

@@ -1,5 +1,7 @@
 //! What the answers have in common: an error code with its text, and numbers out of the static configuration.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
@@ -47,5 +49,10 @@ pub(super) fn text(text: &str) -> StrBytes {
 
 /// A number of the static configuration; the default where it is not set or none.
 pub(super) fn static_number<T: std::str::FromStr>(context: &Context<'_>, key: &str, default: T) -> T {
-    context.static_config.get(key).and_then(|value| value.trim().parse().ok()).unwrap_or(default)
+    number_in(context.static_config, key, default)
+}
+
+/// The same for any keys of a file.
+pub(super) fn number_in<T: std::str::FromStr>(keys: &BTreeMap<String, String>, key: &str, default: T) -> T {
+    keys.get(key).and_then(|value| value.trim().parse().ok()).unwrap_or(default)
 }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::answer::static_number;
+use super::answer::number_in;
 use super::topic_name::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use super::{Allowance, Context, Decision, Response, create_topics};
 
@@ -44,6 +44,11 @@ impl AutoCreateTopics {
         let settings = static_config.iter().filter(|(key, _)| concerns(key));
         Self { names, settings: Some(settings.map(|(key, value)| (key.clone(), value.clone())).collect()) }
     }
+
+    /// One of the topics, as CreateTopics asks Kafka's controller for it.
+    pub fn creatable(&self, name: &str) -> CreatableTopic {
+        described(self.settings.as_ref().unwrap_or(&BTreeMap::new()), name)
+    }
 }
 
 /// What came of one of them, in the order of the request.
@@ -60,9 +65,9 @@ pub struct AutoCreatedTopic {
 }
 
 /// The partitions, replicas and configuration of a topic that nobody described.
-fn described(context: &Context<'_>, name: &str) -> CreatableTopic {
-    let number = |key: &str, default: i32| static_number(context, key, default);
-    let replicas = |key: &str| static_number(context, key, 3);
+fn described(settings: &BTreeMap<String, String>, name: &str) -> CreatableTopic {
+    let number = |key: &str, default: i32| number_in(settings, key, default);
+    let replicas = |key: &str| number_in(settings, key, 3);
     let segment_bytes = |key: &str| ("segment.bytes", number(key, 104_857_600).to_string());
     let fixed = |key: &'static str, value: &str| (key, value.to_owned());
     let (partitions, replication_factor, configs) = match name {
@@ -97,7 +102,7 @@ fn described(context: &Context<'_>, name: &str) -> CreatableTopic {
                 segment_bytes("share.coordinator.state.topic.segment.bytes"),
             ],
         ),
-        _ => (number("num.partitions", -1), static_number(context, "default.replication.factor", -1), Vec::new()),
+        _ => (number("num.partitions", -1), number_in(settings, "default.replication.factor", -1), Vec::new()),
     };
     let config = |(key, value): (&'static str, String)| {
         CreatableTopicConfig::default()
@@ -112,7 +117,7 @@ fn described(context: &Context<'_>, name: &str) -> CreatableTopic {
 }
 
 pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics, allowance: &mut Allowance) -> Decision {
-    let of_broker = &Context { static_config: request.settings.as_ref().unwrap_or(context.static_config), ..*context };
+    let of_broker = request.settings.as_ref().unwrap_or(context.static_config);
     let missing: BTreeSet<&str> =
         request.names.iter().map(|name| &**name).filter(|name| context.image.topics.by_name(name).is_none()).collect();
     let create = CreateTopicsRequest::default()

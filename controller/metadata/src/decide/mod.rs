@@ -43,6 +43,8 @@ mod unregister_controller;
 mod update_features;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
@@ -180,7 +182,7 @@ macro_rules! operations {
         $(impl From<(i16, $request $(, $field_type)?)> for Call<$response> {
             fn from((version, request $(, $field)?): (i16, $request $(, $field_type)?)) -> Self {
                 let reply = |response| if let Response::$name(reply) = response { Some(reply) } else { None };
-                Self { operation: Operation::$name { version, request $(, $field)? }, reply }
+                Self { operation: Operation::$name { version, request $(, $field)? }, reply, sender: None }
             }
         })*
     };
@@ -241,33 +243,59 @@ pub struct Call<R> {
     pub operation: Operation,
     /// Takes the reply out of a response. Returns `None` for the response to another operation.
     pub reply: fn(Response) -> Option<R>,
+    /// Whose rights an operation of Kafka's admin API needs. A joined broker refuses to send one without a sender.
+    pub sender: Option<Sender>,
+}
+
+/// In whose name an operation reaches Kafka's controller.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Sender {
+    /// This broker, for a purpose of its own.
+    Broker,
+    /// A client of this broker.
+    Client {
+        /// As it has authenticated.
+        principal: Principal,
+        /// Whether it has used a delegation token for that.
+        by_token: bool,
+        /// Its address.
+        host: IpAddr,
+        /// Its `client.id`.
+        client_id: Arc<str>,
+    },
 }
 
 impl<R> Call<R> {
+    /// The same call, in the name of `sender`.
+    #[must_use]
+    pub fn sent_by(self, sender: Sender) -> Self {
+        Self { sender: Some(sender), ..self }
+    }
+
     /// The same call, counted against the quota of `client` if there is one.
     #[must_use]
     pub fn charged_to(self, client: Option<QuotaClient>) -> Self {
-        Self { operation: self.operation.charged_to(client), reply: self.reply }
+        Self { operation: self.operation.charged_to(client), ..self }
     }
 }
 
 impl From<AutoCreateTopics> for Call<Vec<AutoCreatedTopic>> {
     fn from(wanted: AutoCreateTopics) -> Self {
         let reply = |response| if let Response::AutoCreateTopics(topics) = response { Some(topics) } else { None };
-        Self { operation: Operation::AutoCreateTopics(wanted), reply }
+        Self { operation: Operation::AutoCreateTopics(wanted), reply, sender: None }
     }
 }
 
 impl From<ChangeMirror> for Call<MirrorOutcome> {
     fn from(change: ChangeMirror) -> Self {
         let reply = |response| if let Response::ChangeMirror(outcome) = response { Some(outcome) } else { None };
-        Self { operation: Operation::ChangeMirror(change), reply }
+        Self { operation: Operation::ChangeMirror(change), reply, sender: None }
     }
 }
 
 impl From<Operation> for Call<Response> {
     fn from(operation: Operation) -> Self {
-        Self { operation, reply: Some }
+        Self { operation, reply: Some, sender: None }
     }
 }
 

@@ -11,8 +11,17 @@ use crate::image::{BrokerRegistration, MetadataImage, SECURITY_RECORDS};
 impl MetadataImage {
     /// Whether Apache Kafka made this registration before the cluster was adopted.
     pub fn is_left_by_kafka(&self, broker: &BrokerRegistration) -> bool {
-        self.adopted.is_some() && !broker.features.iter().any(|feature| feature.name.starts_with("milena."))
+        self.adopted.is_some() && !has_own_features(broker)
     }
+
+    /// Whether this broker of a joined cluster is an Apache Kafka.
+    pub fn runs_kafka(&self, id: i32) -> bool {
+        self.is_joined && self.brokers.get(id).is_some_and(|broker| !has_own_features(broker))
+    }
+}
+
+fn has_own_features(broker: &BrokerRegistration) -> bool {
+    broker.features.iter().any(|feature| feature.name.starts_with("milena."))
 }
 
 /// The registrations that Milena made, fenced ones included.

@@ -62,6 +62,8 @@ pub struct MetadataImage {
     pub adopted: Option<AdoptedRecord>,
     /// Whether every node guards its directories, so that Apache Kafka does not start on them.
     pub is_guarded: bool,
+    /// Whether the controllers are those of an Apache Kafka, which this broker has joined. No record holds it.
+    pub is_joined: bool,
     /// The access control entries.
     pub acls: AclsImage,
     /// The SCRAM credentials.

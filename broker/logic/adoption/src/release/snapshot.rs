@@ -6,6 +6,7 @@
 
 use bytes::BytesMut;
 use milena_metadata::image::KRAFT_VERSION;
+use milena_metadata::kraft::{Voter, voters};
 use milena_metadata::record::ConfigRecord;
 use milena_metadata::topic_config::{TOPIC_CONFIGS, predecessor, removed_definition};
 use milena_metadata::{ConfigResourceType, MetadataImage, Record};
@@ -16,7 +17,7 @@ use milena_protocol::wire::{Encoding, Writer};
 use super::leaders::take_leader;
 use super::{KAFKA_4_0, oldest_level};
 use crate::OWN_FEATURES;
-use crate::kraft::{Voter, snapshot_name, voters};
+use crate::kraft::snapshot_name;
 
 /// A batch ends at this size. Kafka's limit is 8 MiB.
 const BATCH_BYTES: usize = 512 << 10;

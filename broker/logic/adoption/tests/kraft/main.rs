@@ -10,6 +10,7 @@
 
 mod adopt;
 mod dirs;
+mod join;
 mod read;
 mod release;
 mod support;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_request::{self, BrokerState};
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerId};
@@ -93,7 +94,12 @@ async fn told_of_failures(node: &ReplicaNode, failed: Vec<Uuid>) -> bool {
         .with_broker_epoch(node.broker_epoch)
         .with_current_metadata_offset(node.image().offset)
         .with_offline_log_dirs(failed);
-    node.submit((1, request), TIMEOUT).await.is_ok()
+    node.submit((1, request), TIMEOUT).await.is_ok_and(|response| is_final(response.error_code))
+}
+
+/// Whether a report with this error need not be repeated. A broker with a stale epoch is never elected.
+fn is_final(error_code: i16) -> bool {
+    error_code == 0 || error_code == ResponseError::StaleBrokerEpoch.code()
 }
 
 /// Whether the controller knows by now which replicas of this broker are incomplete.
@@ -116,7 +122,7 @@ async fn told_where_all_lie(node: &ReplicaNode, scope: &Scope) -> bool {
             .with_broker_id(BrokerId(node.id))
             .with_broker_epoch(node.broker_epoch)
             .with_directories(by_directory(misplaced));
-        if node.submit((0, request), TIMEOUT).await.is_err() {
+        if !node.submit((0, request), TIMEOUT).await.is_ok_and(|response| is_final(response.error_code)) {
             return false;
         }
         misplaced = later;

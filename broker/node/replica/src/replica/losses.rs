@@ -5,7 +5,7 @@ use std::sync::Arc;
 use milena_integrity::{Integrity, Stale};
 use milena_metadata::integrity::IntegrityReport;
 use milena_metadata::log_report::{LogReport, LogTail, Loss, Trust};
-use milena_metadata::{PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY};
+use milena_metadata::{MetadataImage, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY};
 use milena_partition_core::log_tail;
 use milena_protocol::TopicPartition;
 use uuid::Uuid;
@@ -28,7 +28,13 @@ impl Replicas {
 
     /// Whether a replica whose log is missing gets an empty one now: it copies from others, or the controller has elected it
     /// in spite of its loss.
-    pub(super) fn may_replace_log(&self, topic: &TopicImage, index: i32, partition: &PartitionRegistration) -> bool {
+    pub(super) fn may_replace_log(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> bool {
         let id = self.host.id;
         // `retry_for_room` creates those that wait for room.
         if !self.host.integrity.of((topic.id, index), Integrity::has_no_log)
@@ -37,7 +43,12 @@ impl Replicas {
             return false;
         }
 
-        let is_elected = partition.leader == id && partition.directory(id) == Some(UNASSIGNED_DIRECTORY);
+        // Kafka's controller knows of no loss, so its election is no consent.
+        let is_elected = if image.is_joined {
+            self.accepts_losses(image) && !partition.has_leader()
+        } else {
+            partition.leader == id && partition.directory(id) == Some(UNASSIGNED_DIRECTORY)
+        };
         if is_elected {
             tracing::warn!(
                 target: "kafka.log.LogManager",

@@ -20,6 +20,7 @@ pub(crate) mod integrity;
 mod losses;
 mod missing;
 pub mod moves;
+pub mod named_positions;
 mod opening;
 mod parallel;
 pub mod partition;
@@ -32,6 +33,7 @@ pub(crate) mod unproven;
 pub mod unreported;
 pub mod waiters;
 pub mod waiting_followers;
+pub(crate) mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -252,7 +254,7 @@ impl Replicas {
             let created =
                 delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
             let changed = delta.topics.changed.values().map(|it| (&it.after, it.partitions.iter().copied().collect()));
-            for (topic, indexes) in created.chain(changed) {
+            for (topic, indexes) in created.chain(changed).chain(self.accepted_now(delta, &image)) {
                 let indexes: Vec<i32> = indexes;
                 moved_away.extend(self.follow(&image, topic, &indexes, &mut behind, now));
             }
@@ -260,7 +262,9 @@ impl Replicas {
         });
         tokio::join!(self.remove(&image, moved_away.clone(), Reason::Moved, now), self.catch_up(behind));
         self.reconfigure(delta, &image).await;
-        let offset = image.offset;
+        // In a joined broker, configs decide which replicas it withholds.
+        let (offset, concerns_all) =
+            (image.offset, !delta.brokers.is_empty() || (image.is_joined && !delta.configs.is_empty()));
         self.host.set_image(image);
         self.host.following.wake();
         if !delta.brokers.is_empty() {
@@ -277,10 +281,10 @@ impl Replicas {
         });
         self.applied.send_replace(offset);
         // Where new partitions lie is looked up in the image: only now is it the one that has them.
-        if delta.brokers.is_empty() {
-            self.host.unreported.add(delta.topics.created.keys().chain(delta.topics.changed.keys()).copied());
-        } else {
+        if concerns_all {
             self.host.unreported.add_all();
+        } else {
+            self.host.unreported.add(delta.topics.created.keys().chain(delta.topics.changed.keys()).copied());
         }
     }
 
@@ -352,7 +356,9 @@ impl Replicas {
             let partition = match known.get(index) {
                 Some(partition) => Arc::clone(partition),
                 // Its log could not be opened or is missing. An empty one in its place could lose records.
-                None if self.hosted_before(topic.id, *index) && !self.may_replace_log(topic, *index, registration) => {
+                None if self.hosted_before(topic.id, *index)
+                    && !self.may_replace_log(image, topic, *index, registration) =>
+                {
                     return;
                 }
                 None => match self.create_partition(image, topic, *index, &config, now) {

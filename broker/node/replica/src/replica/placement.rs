@@ -50,6 +50,9 @@ impl Replicas {
                 let Some(assigned) = registration.directory(self.host.id) else { continue };
                 let actual = match hosted.and_then(|partitions| partitions.get(index)) {
                     Some(partition) if partition.is_retired() => continue,
+                    Some(_) if self.withholds(&image, topic, *index) => LOST_DIRECTORY,
+                    // Kafka's controller raises no leader epoch on request.
+                    Some(partition) if image.is_joined && partition.epoch_ahead().is_some() => LOST_DIRECTORY,
                     Some(partition)
                         if partition.progress().hangs()
                             || partition.tier_state.gives_way(registration.leader_epoch) =>

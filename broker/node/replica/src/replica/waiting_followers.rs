@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::followed::{Key, key_of};
+use super::named_positions::NamedPositions;
 use super::partition::Partition;
 use crate::wake_chain;
 
@@ -81,6 +82,8 @@ pub struct FollowerSession {
     pub serves_consumers: bool,
     /// Whether the follower understands rows that do not end its wait.
     pub keeps_waiting: bool,
+    /// Set if the follower is a Kafka.
+    pub positions: Option<Mutex<NamedPositions>>,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -109,9 +112,15 @@ impl State {
 }
 
 impl FollowerSession {
-    pub(crate) fn new(id: i32, follower: &Replica) -> Arc<Self> {
-        let Replica { serves_consumers, keeps_waiting, .. } = *follower;
-        Arc::new(Self { id, serves_consumers, keeps_waiting, state: Mutex::default(), changed: Notify::new() })
+    pub(crate) fn new(id: i32, follower: &Replica, is_kafka: bool) -> Arc<Self> {
+        Arc::new(Self {
+            id,
+            serves_consumers: follower.serves_consumers || is_kafka,
+            keeps_waiting: follower.keeps_waiting,
+            positions: is_kafka.then(Mutex::default),
+            state: Mutex::default(),
+            changed: Notify::new(),
+        })
     }
 
     /// The epoch of the newest request.
@@ -259,6 +268,11 @@ impl FollowerSession {
         state.is_resting = false;
         let keys = std::mem::take(&mut state.committed);
         keys.iter().filter_map(|key| state.get(key)).collect()
+    }
+
+    /// Ends the wait for a partition, whatever its position is.
+    pub fn take(&self, key: &Key) -> Option<Waiting> {
+        self.state.lock().take(key)
     }
 
     /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.

@@ -1,8 +1,8 @@
 //! Fetches from one leader for the partitions of one lane, and passes the answers to them.
 //!
 //! The fetcher has one connection and one fetch session. A request names only the partitions whose position has changed.
-//! If a position changes while a request waits at the leader, a second request is sent, and the leader answers the first.
-//! On a long link the leader sends ahead, into the further requests that `window` allows.
+//! If a position changes while a request waits at a Milena leader, a second request is sent, and the leader answers the first.
+//! On a long link such a leader sends ahead, into the further requests that `window` allows.
 //! Source: `AbstractFetcherThread`, `ReplicaFetcherThread`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,31 +11,22 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_net::PeerStream;
 use milena_partition_core::FetchPosition;
-use milena_protocol::fetch_request::{Lane, Replica, Stream};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use milena_protocol::fetch_request::{Lane, Stream};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::messages::{self, Answer, Asked, Limits, Row, Session};
-use super::questions::Questions;
+use super::connection::Connection;
+use super::messages::{Answer, Asked, Limits, Row};
 use super::throttled::Throttled;
-use super::window::Window;
 use crate::brokers::Brokers;
-use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::node::ReplicaNode;
 use crate::replica::followed::{Followed, Key, key_of};
 use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
 
-/// A leader without any news answers so many times within `replica.socket.timeout.ms`, to show that it lives.
-const IDLE_ANSWERS: i32 = 6;
 /// The first pause after a refusal. It is short, because usually one of the brokers is about to get newer metadata.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
 const USELESS_ANSWERS_MAX: u32 = 6;
-/// Maximum partitions in one request. It then fits into the socket buffers, so both brokers cannot block on a write.
-const PARTITIONS_MAX: usize = 1_000;
-/// The leader sends at least one batch, however large it is.
-const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Follows one leader.
 pub(super) struct Fetcher {
@@ -44,20 +35,6 @@ pub(super) struct Fetcher {
     pub(super) leader: i32,
     pub(super) lane: Lane,
     pub(super) followed: Arc<Followed>,
-}
-
-/// A connection to the leader, with its unanswered fetches.
-struct Connection {
-    stream: PeerStream,
-    session: Session,
-    limits: Limits,
-    window: Window,
-    /// Whether the last answer was empty.
-    is_idle: bool,
-    /// Partitions that the leader has not answered yet.
-    asked: Questions,
-    /// How long the leader may be silent while a request is in flight.
-    answer_timeout: Duration,
 }
 
 /// Partitions whose last fetch failed, and when to fetch them again.
@@ -111,7 +88,7 @@ impl Fetcher {
                 pause = PAUSE_MIN;
             }
 
-            let error = match self.connect().await {
+            let error = match Connection::open(&self.node, &self.brokers, self.leader, self.lane).await {
                 Ok(connection) => {
                     pause = PAUSE_MIN;
                     self.node.departed.remove(self.leader);
@@ -179,19 +156,26 @@ impl Fetcher {
             tokio::select! {
                 biased;
                 rows = connection.answer(), if connection.window.under_way() > 0 => {
-                    if !self.take_rows(rows?, &mut connection, &mut refused, &mut again).await {
+                    if !self.take_rows(rows?, &mut connection, &mut refused, &mut again).await? {
                         return Ok(());
+                    }
+                    if !connection.has_session() {
+                        self.followed.ask(connection.asked.end_session());
                     }
                     throttled.on_answer();
                 }
                 () = self.followed.due(), if may_ask => {}
                 () = limits.next() => self.followed.ask(throttled.take_all()),
-                () = quota.relief(&*self.node.clock), if may_ask && throttled.is_ready() => {
+                () = quota.relief(&*self.node.clock), if (may_ask || connection.is_kafka) && throttled.is_ready() => {
                     let Limits { response_bytes, partition_bytes, .. } = connection.next_limits();
                     // Unless `num.replica.fetchers` is set, all fetchers together ask for as many throttled partitions as one would.
                     let sharing = if self.node.settings().num_replica_fetchers.is_none() { self.lane.count } else { 1 };
                     let count = (response_bytes / partition_bytes.max(1) / i32::from(sharing)).max(1) as usize;
-                    self.followed.ask(throttled.next_turn(count.min(connection.window.share(PARTITIONS_MAX))));
+                    self.followed.ask(throttled.next_turn(count.min(connection.partitions_max())));
+                    if !may_ask {
+                        // A Kafka always has a request. This turn is named after its answer, and no other may begin before.
+                        throttled.on_request(connection.window.under_way());
+                    }
                 }
                 () = refused.over() => self.followed.ask(refused.take(Instant::now())),
             }
@@ -203,19 +187,23 @@ impl Fetcher {
     async fn take_rows(
         &self,
         rows: Vec<Row>,
-        Connection { asked, window, is_idle, .. }: &mut Connection,
+        connection: &mut Connection,
         refused: &mut Refused,
         again: &mut Vec<Arc<Partition>>,
-    ) -> bool {
+    ) -> io::Result<bool> {
         let (received, mut bytes, mut continues_stream, mut may_go_on) = (Instant::now(), 0, false, true);
-        *is_idle = rows.is_empty();
-        for row in rows {
-            let Some((partition, read_for)) = asked.answered(&row) else { continue };
+        for mut row in rows {
+            let Some((partition, read_for)) = connection.asked.answered(&row) else { continue };
             let Some(partition) = partition.upgrade() else { continue };
+            if row.answer == Answer::OutOfRange {
+                let bounds = connection.ask_for_bounds(self.node.id, &partition.topic_partition, read_for.leader_epoch);
+                row.answer = Box::pin(bounds).await?;
+            }
+
             let cuts = partition.reader().cuts();
             let is_served = self.take_over(&partition, read_for, &row.answer, refused.count(&row.key)).await;
-            if row.read_for.is_none() && partition.reader().was_cut_since(cuts) {
-                asked.remove(&row.key);
+            if connection.may_mistake(&row) && partition.reader().was_cut_since(cuts) {
+                connection.asked.remove(&row.key);
                 may_go_on = false;
             }
 
@@ -225,14 +213,14 @@ impl Fetcher {
                 bytes += row.record_bytes();
                 continues_stream |= row.next.is_some();
             } else {
-                if asked.has_stream(&row.key) {
-                    asked.remove(&row.key);
+                if connection.asked.has_stream(&row.key) {
+                    connection.asked.remove(&row.key);
                 }
                 refused.add(row.key, self.backoff(), Instant::now());
             }
         }
-        window.on_answer(bytes, continues_stream, received);
-        may_go_on
+        connection.window.on_answer(bytes, continues_stream, received);
+        Ok(may_go_on)
     }
 
     /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
@@ -246,7 +234,7 @@ impl Fetcher {
     ) -> io::Result<bool> {
         let reports_compaction = self.node.image().features.replicas_report_compaction();
         let (mut questions, mut has_throttled) = (Vec::new(), false);
-        for partition in self.followed.take_due(again, connection.window.share(PARTITIONS_MAX)) {
+        for partition in self.followed.take_due(again, connection.partitions_max()) {
             let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
             if !reports_compaction {
                 fetch.cleaned = 0;
@@ -288,39 +276,6 @@ impl Fetcher {
         replication_quotas.follower.is_throttled(&partition.topic_partition) && !replicas.is_in_sync(partition, *id)
     }
 
-    async fn connect(&self) -> io::Result<Connection> {
-        let settings = Arc::clone(&self.node.settings());
-        let wait_ms = settings.replica_fetch_wait_max_ms.max(1);
-        let stream = self.brokers.connect(self.leader, settings.replica_socket_receive_buffer_bytes).await?;
-
-        let replica = Replica {
-            id: self.node.id,
-            epoch: self.node.broker_epoch,
-            incarnation_id: Some(self.node.controller.incarnation_id().unwrap_or_default()),
-            serves_consumers: true,
-            keeps_waiting: true,
-            lane: self.lane,
-            idle_wait_ms: 0,
-        };
-
-        // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.
-        let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
-        let partition_bytes = settings.replica_fetch_max_bytes;
-        let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_ANSWERS;
-
-        let mut connection = Connection {
-            stream,
-            session: Session::new(replica, NO_SESSION, INITIAL_EPOCH)?,
-            limits: Limits { wait_ms, idle_wait_ms, response_bytes, partition_bytes },
-            window: Window::new(response_bytes as usize, partition_bytes.max(0) as usize),
-            is_idle: false,
-            asked: Questions::default(),
-            answer_timeout: Duration::from_millis(wait_ms as u64 + settings.replica_socket_timeout_ms.max(1) as u64),
-        };
-        connection.open().await?;
-        Ok(connection)
-    }
-
     /// Passes an answer to its partition. Returns false if the next fetch must wait.
     /// `failures` is the number of the partition's failed fetches in a row.
     async fn take_over(&self, partition: &Partition, read_for: FetchPosition, answer: &Answer, failures: u32) -> bool {
@@ -336,6 +291,7 @@ impl Fetcher {
                 LeadersAnswer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
             }
             Answer::Other(answer) => LeadersAnswer::Other(answer),
+            Answer::OutOfRange => return false,
             Answer::Refused(error) => {
                 tracing::debug!(
                     target: "kafka.server.ReplicaFetcherThread",
@@ -372,50 +328,5 @@ impl Fetcher {
                 false
             }
         }
-    }
-}
-
-impl Connection {
-    /// Opens the fetch session. The leader answers this empty request at once with the session's id.
-    async fn open(&mut self) -> io::Result<()> {
-        self.send(&[], self.next_limits()).await?;
-        let (id, _) = self.receive().await?;
-        self.window.on_answer(0, false, Instant::now());
-        if id == NO_SESSION {
-            return Err(io::Error::other("the leader does not know this broker yet"));
-        }
-        self.session.id = id;
-        Ok(())
-    }
-
-    fn next_limits(&self) -> Limits {
-        let idle_wait_ms = if self.is_idle { self.limits.idle_wait_ms } else { 0 };
-        Limits { idle_wait_ms, response_bytes: self.window.answer_bytes() as i32, ..self.limits }
-    }
-
-    /// Sends empty requests, until enough of them wait for the unanswered partitions.
-    async fn keep_waiting(&mut self) -> io::Result<()> {
-        while !self.asked.is_empty() && (self.window.under_way() == 0 || self.window.lacks_request()) {
-            self.send(&[], self.next_limits()).await?;
-        }
-        Ok(())
-    }
-
-    async fn send(&mut self, asked: &[Asked], limits: Limits) -> io::Result<()> {
-        let request = messages::request(&self.session, limits, asked);
-        self.session.epoch = next_epoch(self.session.epoch);
-        self.window.on_request(Instant::now());
-        timeout(self.answer_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
-    }
-
-    /// The next answer's rows. Cancel-safe.
-    async fn answer(&mut self) -> io::Result<Vec<Row>> {
-        Ok(self.receive().await?.1)
-    }
-
-    async fn receive(&mut self) -> io::Result<(i32, Vec<Row>)> {
-        let received = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, self.answer_timeout).await;
-        let frame = received?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        messages::answer(&frame)
     }
 }

@@ -35,6 +35,10 @@ pub(super) async fn send_changes(node: Arc<ReplicaNode>) -> Infallible {
             Some(_) = telling.join_next() => continue,
         };
         number += 1;
+        if node.image().is_joined {
+            // Kafka would accept a late copy of a request after it has refused the next one. Its own brokers wait as long.
+            patience = PATIENCE_MAX;
+        }
         let outcomes = ask(&node, number, &changes, patience).await;
         let is_answered = !outcomes.contains(&AlterPartitionOutcome::Unknown);
         patience = if is_answered { PATIENCE_MIN } else { PATIENCE_MAX.min(patience * 2) };
@@ -98,8 +102,12 @@ fn outcome(row: &PartitionAnswer) -> AlterPartitionOutcome {
             partition_epoch: row.partition_epoch,
             isr: row.isr.iter().map(|replica| replica.0).collect(),
         },
-        Some(ResponseError::IneligibleReplica) => AlterPartitionOutcome::NotAttempted,
-        Some(ResponseError::NotController) => AlterPartitionOutcome::Unknown,
+        Some(ResponseError::IneligibleReplica | ResponseError::OperationNotAttempted) => {
+            AlterPartitionOutcome::NotAttempted
+        }
+        Some(ResponseError::NotController | ResponseError::RequestTimedOut | ResponseError::UnknownServerError) => {
+            AlterPartitionOutcome::Unknown
+        }
         Some(_) => AlterPartitionOutcome::Superseded,
     }
 }

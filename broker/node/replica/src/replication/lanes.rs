@@ -36,7 +36,7 @@ impl Machine {
 /// `num.replica.fetchers`, or its default. A leader of an earlier release has one session for each follower.
 pub(super) fn count(node: &ReplicaNode, machine: Machine, leader: i32) -> u8 {
     let (image, settings) = (node.image(), node.settings());
-    if !image.brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES)) {
+    if !image.runs_kafka(leader) && !image.brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES)) {
         return 1;
     }
     // Fenced brokers count too, so that the failure of one does not restart the fetchers of the others.

@@ -1,4 +1,4 @@
-//! Fetch (key 1, version 18) as followers send it and leaders answer it.
+//! Fetch (key 1, version 17 or 18) as followers send it and leaders answer it.
 //!
 //! Between our brokers an answer says a little more than Kafka's: every row names the position that it was read for, and where a gap
 //! before its records ends. A row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high
@@ -20,7 +20,8 @@ use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 use uuid::Uuid;
 
-use crate::brokers;
+use crate::brokers::{self, Program};
+use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION};
 use crate::replica::followed::Key;
 
 /// Room for a request without its partitions, and for each partition with its topic.
@@ -46,14 +47,17 @@ pub(super) struct Session {
     replica: Replica,
     /// The same in all requests.
     header: BytesMut,
+    version: i16,
     pub(super) id: i32,
     pub(super) epoch: i32,
 }
 
 impl Session {
-    pub(super) fn new(replica: Replica, id: i32, epoch: i32) -> io::Result<Self> {
-        let header = brokers::request(replica.id, ApiKey::Fetch as i16, FetchRequest::FOLLOWERS_VERSION, &[])?;
-        Ok(Self { replica, header, id, epoch })
+    /// Its first request asks the leader for a new session.
+    pub(super) fn new(replica: Replica, leader: &Program) -> io::Result<Self> {
+        let version = leader.version(ApiKey::Fetch, FetchRequest::FOLLOWERS_VERSION);
+        let header = brokers::request(replica.id, ApiKey::Fetch as i16, version, &[])?;
+        Ok(Self { replica, header, version, id: NO_SESSION, epoch: INITIAL_EPOCH })
     }
 }
 
@@ -70,7 +74,7 @@ pub(super) struct Asked {
 }
 
 /// The frame of a fetch. It is shortest if the partitions of a topic stand side by side.
-pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec<u8> {
+pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked], forgotten: &[Key]) -> Vec<u8> {
     let partition = |&Asked { key, fetch, high_watermark, has_readers, stream }: &Asked| FetchPartition {
         index: key.1,
         current_leader_epoch: fetch.leader_epoch,
@@ -88,6 +92,11 @@ pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec
         id: Uuid::from_u128(of_topic[0].key.0),
         partitions: of_topic.iter().map(partition).collect(),
     };
+    let forget = |of_topic: &[Key]| FetchTopic {
+        name: Arc::default(),
+        id: Uuid::from_u128(of_topic[0].0),
+        partitions: of_topic.iter().map(|key| key.1).collect(),
+    };
     let request = FetchRequest {
         replica: Replica { idle_wait_ms: limits.idle_wait_ms, ..session.replica },
         max_wait_ms: limits.wait_ms,
@@ -97,13 +106,13 @@ pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec
         session_id: session.id,
         session_epoch: session.epoch,
         topics: asked.chunk_by(|one, next| one.key.0 == next.key.0).map(topic).collect(),
-        forgotten: Vec::new(),
+        forgotten: forgotten.chunk_by(|one, next| one.0 == next.0).map(forget).collect(),
         rack_id: Arc::default(),
     };
 
     let mut frame = Vec::with_capacity(REQUEST_BYTES + asked.len() * PARTITION_BYTES);
     frame.extend_from_slice(&session.header);
-    request.encode(&mut frame);
+    request.encode(&mut frame, session.version);
     frame
 }
 
@@ -113,7 +122,7 @@ pub(super) struct Row {
     pub(super) key: Key,
     /// The leader epoch in which it was asked for.
     pub(super) leader_epoch: LeaderEpoch,
-    /// The position that it was read for. A leader of an earlier release does not say it.
+    /// The position that it was read for. Kafka and earlier releases do not say it.
     pub(super) read_for: Option<FetchPosition>,
     /// Whether the leader still holds the question.
     pub(super) keeps_waiting: bool,
@@ -138,6 +147,8 @@ pub(super) enum Answer {
         cleaned_everywhere: Offset,
     },
     Other(FetchAnswer),
+    /// OFFSET_OUT_OF_RANGE as Kafka sends it, without the bounds of its log.
+    OutOfRange,
     Refused(ResponseError),
 }
 
@@ -197,9 +208,10 @@ fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireErr
         fetch_offset,
         last_fetched_epoch,
     });
-    // A leader of an earlier release does not name its gaps either.
+    // Kafka and earlier releases do not name their gaps either.
     let gap_end = if read_for.is_some() { gap_end } else { Offset::MAX };
     let answer = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
+        (Some(ResponseError::OffsetOutOfRange), _) if log_start_offset.min(high_watermark) < 0 => Answer::OutOfRange,
         (Some(ResponseError::OffsetOutOfRange), _) => {
             Answer::Other(FetchAnswer::OutOfRange { log_start_offset, log_end_offset: high_watermark })
         }
@@ -271,6 +283,8 @@ mod tests {
         assert_eq!(answer_of(diverging), Answer::Other(FetchAnswer::Diverging(end)));
         let bounds = FetchAnswer::OutOfRange { log_start_offset: 4, log_end_offset: 9 };
         assert_eq!(answer_of(row(ResponseError::OffsetOutOfRange.code())), Answer::Other(bounds));
+        let of_kafka = PartitionResponse::new(3, ResponseError::OffsetOutOfRange.code());
+        assert_eq!(answer_of(of_kafka), Answer::OutOfRange, "its bounds of -1 must never truncate a log");
         let fenced = ResponseError::FencedLeaderEpoch;
         assert_eq!(answer_of(row(fenced.code())), Answer::Refused(fenced));
     }

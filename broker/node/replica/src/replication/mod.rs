@@ -8,6 +8,7 @@
 //! What is asked for and what an answer means is decided by the partition's core (`broker/logic/partition-core`); here is what waits
 //! for the network, and `messages` has its bytes.
 
+mod connection;
 mod fetcher;
 mod in_sync;
 mod lanes;

@@ -4,9 +4,12 @@
 //! after the follower has asked for its next position, and must not count as that answer.
 //!
 //! A fetch that opens a stream stays open after each row that names a next one, and moves to that row's position.
+//!
+//! Kafka reads each partition of a session for every request, at the position that was named last. So a partition without an open
+//! fetch must leave the session. With one request in flight, each row then answers the open fetch of its partition.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 
 use milena_partition_core::FetchPosition;
@@ -22,6 +25,8 @@ use crate::replica::partition::Partition;
 pub(super) struct Questions {
     open: BTreeMap<Key, Open>,
     last_stream: i32,
+    /// The partitions that have no open fetch, and are still in a Kafka's session. `None` if the leader is a Milena.
+    closed: Option<BTreeSet<Key>>,
 }
 
 struct Open {
@@ -33,6 +38,23 @@ struct Open {
 }
 
 impl Questions {
+    /// For a connection to a Kafka.
+    pub(super) fn to_kafka() -> Self {
+        Self { closed: Some(BTreeSet::new()), ..Self::default() }
+    }
+
+    /// The partitions that the next request must remove from the leader's session.
+    pub(super) fn take_forgotten(&mut self) -> Vec<Key> {
+        let closed = self.closed.iter_mut().flat_map(std::mem::take);
+        closed.filter(|key| !self.open.contains_key(key)).collect()
+    }
+
+    /// The leader keeps no session. Returns the partitions whose fetch it has forgotten with it.
+    pub(super) fn end_session(&mut self) -> Vec<Key> {
+        self.closed.iter_mut().for_each(BTreeSet::clear);
+        std::mem::take(&mut self.open).into_keys().collect()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
@@ -64,7 +86,9 @@ impl Questions {
     }
 
     pub(super) fn remove(&mut self, key: &Key) {
-        self.open.remove(key);
+        if let (Some(_), Some(closed)) = (self.open.remove(key), &mut self.closed) {
+            closed.insert(*key);
+        }
     }
 
     /// Whether the leader sends ahead for this partition.
@@ -81,6 +105,11 @@ impl Questions {
         let Entry::Occupied(mut entry) = self.open.entry(row.key) else { return None };
         let open = entry.get_mut();
         let awaited = open.ahead.unwrap_or(open.asked.fetch.position());
+        if let Some(closed) = &mut self.closed {
+            closed.insert(row.key);
+            return Some((entry.remove().partition, awaited));
+        }
+
         let read_for = row.read_for.unwrap_or(FetchPosition { leader_epoch: row.leader_epoch, ..awaited });
         // The leader has replaced an earlier stream, so the row that this one names may never come.
         if read_for != awaited || row.next.is_some_and(|next| Some(next.stream) != open.asked.stream.id()) {
@@ -199,6 +228,25 @@ mod tests {
             assert_eq!(ask(questions, question, may_open), expected);
             assert!(!takes(questions, 1, 40, 50));
         }
+    }
+
+    /// Kafka would otherwise send the same records with every response.
+    #[test]
+    fn after_a_row_of_kafka_the_partition_is_named_again_or_forgotten() {
+        let (questions, of_kafka) =
+            (&mut Questions::to_kafka(), Row { read_for: None, leader_epoch: -1, ..row(NEWEST) });
+        ask(questions, at(30), false);
+        assert_eq!(answered(questions, &of_kafka), Some(NEWEST));
+        ask(questions, at(40), false);
+        assert_eq!(questions.take_forgotten(), []);
+
+        assert_eq!(answered(questions, &of_kafka), Some(at(40).fetch.position()));
+        assert_eq!((questions.take_forgotten(), questions.take_forgotten()), (vec![KEY], vec![]));
+        assert_eq!(answered(questions, &of_kafka), None);
+
+        ask(questions, at(50), false);
+        questions.remove(&KEY);
+        assert_eq!(questions.take_forgotten(), [KEY]);
     }
 
     #[test]

@@ -5,6 +5,8 @@
 //! a stream. A slow answer takes one away: the link or a disk is full, and more requests would only queue up before other partitions.
 //!
 //! All requests in flight share the bytes and the partitions that two of them may have.
+//!
+//! A Kafka gets one request at a time, because its rows do not say which request they answer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -33,12 +35,19 @@ pub(super) struct Window {
     size: usize,
     /// Whether the last answer was large and quick.
     is_short: bool,
+    /// Whether the leader gets one request at a time.
+    is_single: bool,
 }
 
 impl Window {
     pub(super) fn new(response_bytes: usize, partition_bytes: usize) -> Self {
         let (sent, round_trip) = (VecDeque::new(), Duration::MAX);
-        Self { response_bytes, partition_bytes, sent, round_trip, size: USUAL, is_short: false }
+        Self { response_bytes, partition_bytes, sent, round_trip, size: USUAL, is_short: false, is_single: false }
+    }
+
+    /// A window for one request at a time.
+    pub(super) fn single(response_bytes: usize) -> Self {
+        Self { is_single: true, ..Self::new(response_bytes, response_bytes) }
     }
 
     /// The requests without an answer.
@@ -58,6 +67,9 @@ impl Window {
 
     /// Whether another request may be sent.
     pub(super) fn has_room(&self) -> bool {
+        if self.is_single {
+            return self.sent.is_empty();
+        }
         let bytes = || self.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() + self.answer_bytes();
         self.sent.len() < USUAL || (self.sent.len() < self.size && bytes() <= USUAL * self.response_bytes)
     }
@@ -82,7 +94,7 @@ impl Window {
         let took = now.saturating_duration_since(sent);
         self.round_trip = self.round_trip.min(took);
         let is_large = bytes > limit.min(self.partition_bytes) / 2;
-        self.is_short = is_large && took < self.round_trip * QUICK_ROUND_TRIPS;
+        self.is_short = is_large && !self.is_single && took < self.round_trip * QUICK_ROUND_TRIPS;
 
         // Each answer has room for a whole row.
         let size_max = (USUAL * self.response_bytes / self.partition_bytes.max(1)).clamp(USUAL, REQUESTS_MAX);

@@ -144,10 +144,11 @@ impl Sender for MarkerSender {
     async fn send(&self, broker: i32, markers: Vec<WritableTxnMarker>) -> Vec<Self::Answer> {
         let request = WriteTxnMarkersRequest { markers };
         let asked = async {
+            let version = self.0.version(broker, ApiKey::WriteTxnMarkers, MARKERS_VERSION).await?;
             let mut body = BytesMut::new();
-            request.encode(&mut body, MARKERS_VERSION).map_err(io::Error::other)?;
-            let mut answer = self.0.ask(broker, ApiKey::WriteTxnMarkers as i16, MARKERS_VERSION, &body).await?;
-            WriteTxnMarkersResponse::decode(&mut answer, MARKERS_VERSION).map_err(io::Error::other)
+            request.encode(&mut body, version).map_err(io::Error::other)?;
+            let mut answer = self.0.ask(broker, ApiKey::WriteTxnMarkers as i16, version, &body).await?;
+            WriteTxnMarkersResponse::decode(&mut answer, version).map_err(io::Error::other)
         };
         let mut response = asked.await.unwrap_or_else(|error| {
             tracing::debug!(target: "kafka.coordinator.transaction", "broker {broker} has written no markers: {error}");

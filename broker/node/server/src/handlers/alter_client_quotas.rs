@@ -34,7 +34,7 @@ pub(super) async fn handle(
             _ => request.entries.push(change),
         }
     }
-    match context.node.submit((context.version, request.clone()), ADMIN_TIMEOUT).await {
+    match context.submit((context.version, request.clone()), ADMIN_TIMEOUT).await {
         Ok(response) => rows.extend(response.entries),
         Err(error) => rows.extend(request.entries.iter().map(|change| refusal(change, error, None))),
     }

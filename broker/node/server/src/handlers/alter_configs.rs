@@ -42,7 +42,7 @@ pub(super) async fn handle(
     });
     if !forwarded.resources.is_empty() {
         let resources = forwarded.resources.clone();
-        match context.node.submit((context.version, forwarded), ADMIN_TIMEOUT).await {
+        match context.submit((context.version, forwarded), ADMIN_TIMEOUT).await {
             Ok(response) => rows.extend(
                 response.responses.into_iter().map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
             ),

@@ -29,7 +29,7 @@ pub(super) async fn handle(
             .with_responses(topics.collect());
     }
     let decided = with_timeout(context.api_name(), request.timeout_ms, |_, timeout| {
-        context.node.submit((context.version, request), timeout)
+        context.submit((context.version, request), timeout)
     });
     decided.await.unwrap_or_else(|error| {
         AlterPartitionReassignmentsResponse::default()

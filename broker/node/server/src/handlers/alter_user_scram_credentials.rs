@@ -20,7 +20,7 @@ pub(super) async fn handle(
     if let Err((code, message)) = alter.require(context) {
         return refused(&request, code, message);
     }
-    let decided = context.node.submit((context.version, request.clone()), ADMIN_TIMEOUT).await;
+    let decided = context.submit((context.version, request.clone()), ADMIN_TIMEOUT).await;
     decided.unwrap_or_else(|error| refused(&request, error.code(), None))
 }
 

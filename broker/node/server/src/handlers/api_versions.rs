@@ -85,7 +85,9 @@ fn served(context: &Context<'_>) -> Vec<ApiVersion> {
     let telemetry = [ApiKey::GetTelemetrySubscriptions as i16, ApiKey::PushTelemetry as i16];
     served_on(context.connection.endpoint_type)
         .filter(|api| !telemetry.contains(&api.key) || context.node.client_metrics.load().has_subscriptions())
-        .map(|api| ApiVersion::default().with_api_key(api.key).with_min_version(api.min).with_max_version(api.max))
+        .map(|api| (api, api.max.min(context.node.controller.highest_version(api.key))))
+        .filter(|(api, max)| api.min <= *max)
+        .map(|(api, max)| ApiVersion::default().with_api_key(api.key).with_min_version(api.min).with_max_version(max))
         .collect()
 }
 

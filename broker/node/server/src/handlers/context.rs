@@ -2,9 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
+use kafka_protocol::ResponseError;
 use milena_coordinator::Client;
+use milena_metadata::{Call, Sender};
 use milena_net::Seat;
 use milena_protocol::api;
 use milena_protocol::frame::put_response_header;
@@ -72,6 +75,26 @@ impl Context<'_> {
             version: self.version,
             requester: super::support::permission::requester(self),
         }
+    }
+
+    /// Who asks, as a controller knows it.
+    pub(super) fn sender(&self) -> Sender {
+        let ConnectionInfo { principal, by_token, peer, .. } = self.connection;
+        Sender::Client {
+            principal: principal.clone(),
+            by_token: *by_token,
+            host: peer.ip(),
+            client_id: self.client_id.into(),
+        }
+    }
+
+    /// Has the controller decide in the client's name, and waits until this broker acts on the outcome.
+    pub(super) async fn submit<R: Clone>(
+        &self,
+        call: impl Into<Call<R>>,
+        timeout: Duration,
+    ) -> Result<R, ResponseError> {
+        self.node.submit(call.into().sent_by(self.sender()), timeout).await
     }
 
     /// The client as subscriptions to client metrics select it.

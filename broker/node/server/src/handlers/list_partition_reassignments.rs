@@ -30,7 +30,7 @@ pub(super) async fn handle(
             .with_error_message(message)
             .with_topics(topics.collect());
     }
-    context.node.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
+    context.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
         ListPartitionReassignmentsResponse::default()
             .with_error_code(error.code())
             .with_error_message(Some(text(&error.to_string())))

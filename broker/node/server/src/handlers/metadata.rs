@@ -181,7 +181,7 @@ async fn create_missing(context: &Context<'_>, image: &MetadataImage, names: &[S
         .cloned()
         .collect();
     if !missing.is_empty() {
-        context.node.create_topics_automatically(missing, mutation_payer(context)).await;
+        context.node.create_topics_automatically(missing, context.sender(), mutation_payer(context)).await;
     }
 }
 

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_metadata::decide::{Call, is_internal, validate_topic_name};
-use milena_metadata::quota::QuotaClient;
 use milena_protocol::messages::streams_group::{
     KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
@@ -128,7 +127,10 @@ fn begin_creation(context: &Context<'_>, missing: &[TopicInfo], retry_after: Dur
     });
     drop(known);
     if !topics.is_empty() {
-        tokio::spawn(create_topics(Arc::clone(node), topics, mutation_payer(context), retry_after));
+        let names = topics.iter().map(|topic| topic.name.clone()).collect();
+        let call = Call::from((CREATE_TOPICS_VERSION, CreateTopicsRequest::default().with_topics(topics)));
+        let call = call.sent_by(context.sender()).charged_to(mutation_payer(context));
+        tokio::spawn(create_topics(Arc::clone(node), names, call, retry_after));
     }
 }
 
@@ -144,13 +146,10 @@ fn creatable(topic: &TopicInfo) -> CreatableTopic {
 
 async fn create_topics(
     node: Arc<Node>,
-    topics: Vec<CreatableTopic>,
-    payer: Option<QuotaClient>,
+    names: Vec<TopicName>,
+    call: Call<CreateTopicsResponse>,
     retry_after: Duration,
 ) {
-    let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let request = CreateTopicsRequest::default().with_topics(topics);
-    let call = Call::from((CREATE_TOPICS_VERSION, request)).charged_to(payer);
     let message = |error| default_message(error).map_or_else(|| error.to_string(), |message| message.to_string());
     let failures: BTreeMap<_, String> = match node.submit(call, CREATION_TIMEOUT).await {
         Ok(response) => {

@@ -22,7 +22,7 @@ pub(super) async fn handle(
         return refuse_unregistration(request.controller_id, active_controller);
     }
 
-    context.node.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
+    context.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
         let error_message = Some(text(&error.to_string()));
         UnregisterControllerResponse::default().with_error_code(error.code()).with_error_message(error_message)
     })

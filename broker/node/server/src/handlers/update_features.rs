@@ -17,7 +17,7 @@ pub(super) async fn handle(
     if let Err((code, message)) = alter.require(context) {
         return UpdateFeaturesResponse::default().with_error_code(code).with_error_message(message);
     }
-    context.node.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
+    context.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
         UpdateFeaturesResponse::default().with_error_code(error.code()).with_error_message(None)
     })
 }

@@ -146,7 +146,12 @@ async fn copy(link: &Link, memory: &mut Memory, troubles: &Troubles) {
     let is_complete = troubles.first().is_none();
     *link.groups.list.lock() = Some(list);
     if !listed.is_empty() && node.image().topics.by_name(OFFSETS_TOPIC).is_none() {
-        Box::pin(node.create_topics_automatically(vec![OFFSETS_TOPIC.to_owned()], None)).await;
+        Box::pin(node.create_topics_automatically(
+            vec![OFFSETS_TOPIC.to_owned()],
+            milena_metadata::Sender::Broker,
+            None,
+        ))
+        .await;
     }
 
     let image = node.image();

@@ -15,7 +15,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, ProduceRequest, TopicName};
 use kafka_protocol::protocol::{Decodable as _, Request, StrBytes};
 use milena_coordinator::share_state::SharePartitionKey;
-use milena_metadata::decide::validate_topic_name;
+use milena_metadata::decide::{Call, Sender, validate_topic_name};
 use milena_metrics::activity::Obstacle;
 use milena_protocol::{Chunk, Offset, errors};
 use milena_replica::brokers::Brokers;
@@ -209,7 +209,8 @@ impl DeadLetterTopics {
         let response: CreateTopicsResponse = if self.has_authorizer {
             self.ask(self.node.id, CREATE_TOPICS_VERSION, &request).await?
         } else {
-            let submitted = self.node.submit((CREATE_TOPICS_VERSION, request), TIMEOUT).await;
+            let call = Call::from((CREATE_TOPICS_VERSION, request)).sent_by(Sender::Broker);
+            let submitted = self.node.submit(call, TIMEOUT).await;
             submitted.map_err(|error| failed(format!("it cannot be created: {}", errors::name(error.code()))))?
         };
 

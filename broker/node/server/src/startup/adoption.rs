@@ -5,6 +5,7 @@
 //! | guard | file | state |
 //! |---|---|---|
 //! | no | `__cluster_metadata-0` | Kafka's |
+//! | yes | `milena-joined` | Milena's, under Kafka's controllers |
 //! | yes | `milena-adopting` | adoption has marked its choice; `milena-metadata` appears when it finishes |
 //! | any | `milena-metadata` | Milena's |
 //! | yes | `milena-releasing` | a release has marked its choice; Milena does not start |
@@ -12,7 +13,9 @@
 //! | no | `milena-released` | Kafka's |
 
 mod adopt;
+mod differences;
 mod dirs;
+pub(super) mod join;
 mod release;
 mod security;
 mod survey;

@@ -22,6 +22,13 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
         return Ok(());
     }
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
+    if config.joins_kafka() {
+        adoption::join::prepare(&mut config, &*disk).map_err(StartError::Moving)?;
+        tracing::warn!(
+            "At startup, Milena will join an Apache Kafka cluster. Check that with \"milena storage adopt --dry-run\""
+        );
+        return Ok(());
+    }
     if adoption::source_at_start(&config, &*disk)?.is_some() {
         tracing::warn!(
             "At startup, Milena will adopt the directories of Apache Kafka, which migrates their data to Milena. \

@@ -80,7 +80,7 @@ pub enum StartError {
     /// Dynamic configs have closed a listener of the file.
     #[error("{0}. {remedy}", remedy = milena_config::stored_listeners::REMEDY)]
     OtherListeners(String),
-    /// A move is unfinished.
+    /// A move is unfinished, or the broker cannot join a Kafka.
     #[error("{0}")]
     Moving(milena_controller::adoption::Error),
     /// The metadata log lies in a log dir that is not the configured one: starting would make an empty cluster.

@@ -243,6 +243,10 @@ fn may_be_left_out(config: &ServerConfig, path: &Path, error: &LogDirError) -> b
 
 /// Metadata of an Apache Kafka, ours in the wrong place, or partitions without any. Returns whether these are found, on a node that can ask others.
 fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Result<bool, StartError> {
+    if config.joins_kafka() {
+        // Kafka's controllers have the metadata.
+        return Ok(false);
+    }
     let expected = config.metadata_log_dir.join(METADATA_DIRECTORY);
     for dir in dirs {
         let here = dir.path().join(METADATA_DIRECTORY);
@@ -334,10 +338,23 @@ pub(super) fn check_identity<'a>(
     config: &ServerConfig,
     dirs: impl IntoIterator<Item = &'a LogDir>,
 ) -> Result<Option<String>, StartError> {
+    check_metas(config, dirs.into_iter().filter_map(|dir| Some((dir.path(), dir.meta_properties()?.clone()))))
+}
+
+/// The same for directories that are not locked yet. One that cannot be read is left to [`open`].
+pub(super) fn check_identity_of(config: &ServerConfig, disk: &dyn Disk) -> Result<Option<String>, StartError> {
+    let read = |dir: &Path| MetaProperties::decode(&disk.read(&dir.join("meta.properties")).ok()?).ok();
+    let dirs = config.log_dirs.iter().chain([&config.metadata_log_dir]);
+    check_metas(config, dirs.filter_map(|dir| Some((&**dir, read(dir)?))))
+}
+
+fn check_metas<'a>(
+    config: &ServerConfig,
+    metas: impl Iterator<Item = (&'a Path, MetaProperties)>,
+) -> Result<Option<String>, StartError> {
     let mut cluster_id = config.cluster_id.clone();
-    for dir in dirs {
-        let shown = dir.path().display().to_string();
-        let Some(meta) = dir.meta_properties() else { continue };
+    for (dir, meta) in metas {
+        let shown = dir.display().to_string();
         if let Some(found) = meta.node_id.filter(|found| *found != config.node_id) {
             return Err(StartError::NodeId { found, expected: config.node_id, dir: shown });
         }

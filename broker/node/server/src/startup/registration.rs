@@ -173,6 +173,9 @@ pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
             }
             // This broker has the metadata that it lacked by now.
             Ok(response) if response.error_code == 0 && !response.is_caught_up => {}
+            Ok(response) if response.error_code != 0 => {
+                return Err(failed(milena_protocol::errors::name(response.error_code)));
+            }
             Ok(_) => {
                 // Before the first client comes. If it fails, it is tried again later.
                 reports::told_of_new_leaders(node, &Scope::ALL).await;

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::{PARTITIONS_MAX, TIMEOUT};
 use crate::node::ReplicaNode;
 use crate::replica::unreported::Scope;
+use crate::replica::withheld::ACCEPT_LOSSES;
 
 /// Time between repetitions, for each request that they need.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
@@ -40,6 +41,11 @@ impl LogReporter {
 
     /// Sends the reports that are new or due again. Returns whether the controller has received all.
     pub(super) async fn told(&mut self, node: &ReplicaNode, scope: &Scope) -> bool {
+        if node.image().is_joined {
+            self.warn_of_withheld(node);
+            return true;
+        }
+
         let (mut reports, now) = (node.replicas.log_reports(scope), Instant::now());
         if reports.is_empty() {
             *self = Self::default();
@@ -68,6 +74,30 @@ impl LogReporter {
             self.sent.extend(part.iter().map(key));
         }
         true
+    }
+
+    /// Kafka's controller reads no reports, so only the operator can end the wait for a replica that lacks records.
+    fn warn_of_withheld(&mut self, node: &ReplicaNode) {
+        let (partitions, now) = (node.replicas.withheld_without_leader(), Instant::now());
+        let (count, Some(example)) = (partitions.len(), partitions.first()) else {
+            *self = Self::default();
+            return;
+        };
+        self.repeat_at = Some(now);
+        if *self.warn_at.get_or_insert(now + WARN_OF_LOG_DIR_AFTER) > now {
+            return;
+        }
+
+        self.warn_at = Some(now + WARN_EVERY);
+        tracing::warn!(
+            target: "state.change.logger",
+            "{count} partition(s), such as {example}, have no leader, and their replicas on this broker have lost \
+             records. Start the brokers of the other replicas, and elect one of them with kafka-leader-election.sh \
+             --election-type unclean. If no other replica has the records, accept their loss for all these \
+             partitions with: kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers \
+             --entity-name {} --add-config {ACCEPT_LOSSES}={}",
+            node.id, node.broker_epoch
+        );
     }
 }
 

@@ -155,7 +155,8 @@ impl StateSender {
             // Every release with share groups serves these versions.
             let counts_records =
                 [WriteShareGroupStateRequest::KEY, ReadShareGroupStateSummaryRequest::KEY].contains(&R::KEY);
-            let (version, mut body) = (i16::from(counts_records), BytesMut::new());
+            let key = kafka_protocol::messages::ApiKey::try_from(R::KEY).map_err(|()| io::ErrorKind::Unsupported)?;
+            let (version, mut body) = (self.0.version(broker, key, counts_records.into()).await?, BytesMut::new());
             request.encode(&mut body, version).map_err(io::Error::other)?;
             let mut answer = self.0.ask_before(Some(deadline), broker, R::KEY, version, &body).await?;
             R::Response::decode(&mut answer, version).map_err(io::Error::other)

@@ -3,20 +3,28 @@
 //! A request says how far the follower's logs reach, which may move high watermarks and bring it into sync. The answer waits
 //! until one of the follower's partitions has something for it, the deadline has come, or the follower has sent its next
 //! request. What the two say to each other beyond Kafka's Fetch stands in `replication/messages.rs`.
+//!
+//! A Kafka takes every row for the answer to its newest fetch, and appends across gaps. An outdated row would leave a hole in its
+//! log, so each of its fetches ends the earlier wait first.
 //! Source: `ReplicaManager.fetchMessages` with a `FetchParams` of a follower.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::ResponseError;
 use milena_metadata::image::FETCH_PROOF;
 use milena_partition_core::{FollowerFetch, ReadPosition, Refusal};
-use milena_protocol::fetch_request::{FetchPartition, FetchRequest, Stream};
+use milena_protocol::Offset;
+use milena_protocol::fetch_request::{FetchPartition, FetchRequest, Replica, Stream};
 use milena_protocol::fetch_response::{
     EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NextRow, PartitionResponse, TopicResponse,
 };
 use milena_replica::fetch::read::{checked, checked_whole};
 use milena_replica::fetch::session::INITIAL_EPOCH;
 use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::followed::Key;
+use milena_replica::replica::named_positions::{Named, forgotten};
 use milena_replica::replica::partition::{Partition, PartitionError};
 use milena_replica::replica::waiting_followers::{FollowerSession, Waiting};
 use subtle::ConstantTimeEq;
@@ -83,6 +91,10 @@ impl Row {
         Self { topic_id, response, next: None }
     }
 
+    fn key(&self) -> Key {
+        (self.topic_id.as_u128(), self.response.partition_index)
+    }
+
     fn refused(partition: &Partition, fetch: &FollowerFetch, error: &PartitionError) -> Self {
         let row = |code| Self::new(partition.topic_id, partition.topic_partition.partition, fetch, code);
         if !matches!(error, PartitionError::Refused(Refusal::OffsetOutOfRange)) {
@@ -102,42 +114,85 @@ impl Row {
 pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Reply {
     let node = context.node;
     let FetchRequest { replica, session_id, session_epoch: epoch, max_bytes, .. } = request;
-    let session = match node.followers.begin(&replica, session_id, epoch) {
+    let is_kafka = replica.incarnation_id.is_none() && node.image().is_joined;
+    let session = match node.followers.begin((&replica, is_kafka), session_id, epoch) {
         Ok(session) => session,
         Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..FetchResponse::default() }),
     };
-    if epoch == INITIAL_EPOCH {
+
+    // Kafka expects a row for each partition of a session's first request.
+    let (mut rows, mut first) = (Vec::new(), Vec::new());
+    if let Some(due) = session.positions.as_ref().map(|positions| positions.lock().on_request(&request)) {
+        for key in forgotten(&request).chain(due.iter().map(|(key, _)| *key)) {
+            session.take(&key);
+        }
+        for (key, Named { asked, high_watermark }) in due {
+            let fetch = fetch_of(&replica, &asked);
+            first.extend((epoch == INITIAL_EPOCH).then_some((key, fetch)));
+            rows.extend(ask(node, &session, Uuid::from_u128(key.0), &asked, (fetch, high_watermark)).await);
+        }
+    } else if epoch == INITIAL_EPOCH {
         return respond(context, FetchResponse { session_id: session.id, ..FetchResponse::default() });
-    }
-    let mut rows = Vec::new();
-    for topic in &request.topics {
-        for asked in &topic.partitions {
-            let fetch = FollowerFetch {
-                replica_id: replica.id,
-                broker_epoch: replica.epoch,
-                leader_epoch: asked.current_leader_epoch,
-                fetch_offset: asked.fetch_offset,
-                last_fetched_epoch: asked.last_fetched_epoch,
-                log_start_offset: asked.log_start_offset,
-                cleaned: asked.cleaned,
-            };
-            if let Stream::Reports(stream) = asked.stream {
-                let is_accepted = accepts_report(node, topic.id, asked, &fetch).await;
-                session.on_report((topic.id.as_u128(), asked.index), stream, is_accepted);
-            } else {
-                rows.extend(ask(node, &session, topic.id, asked, fetch).await);
+    } else {
+        for topic in &request.topics {
+            for asked in &topic.partitions {
+                let fetch = fetch_of(&replica, asked);
+                if let Stream::Reports(stream) = asked.stream {
+                    let is_accepted = accepts_report(node, topic.id, asked, &fetch).await;
+                    session.on_report((topic.id.as_u128(), asked.index), stream, is_accepted);
+                } else {
+                    rows.extend(ask(node, &session, topic.id, asked, (fetch, asked.high_watermark)).await);
+                }
             }
         }
     }
+
     let deadlines = Deadlines::of(node, &request);
     let (node, version, correlation_id) = (Arc::clone(node), context.version, context.correlation_id);
     // The next request is read meanwhile.
     Reply::Later(Box::pin(async move {
-        let responses = by_topic(gather(&node, &session, epoch, rows, max_bytes, deadlines).await);
-        let response = FetchResponse { session_id: session.id, responses, ..FetchResponse::default() };
+        let mut rows = gather(&node, &session, epoch, rows, max_bytes, deadlines).await;
+        if !first.is_empty() {
+            Box::pin(add_missing_rows(&node, &session, first, &mut rows)).await;
+        }
+        if let Some(mut positions) = session.positions.as_ref().map(|positions| positions.lock()) {
+            for row in &rows {
+                positions.on_row(row.key(), row.response.high_watermark);
+            }
+        }
+
+        let response = FetchResponse { session_id: session.id, responses: by_topic(rows), ..FetchResponse::default() };
         let outcome = Outcome { is_replication: true, ..response.outcome() };
         Reply::Chunks(response.encode_frame(version, correlation_id), outcome)
     }))
+}
+
+fn fetch_of(follower: &Replica, asked: &FetchPartition) -> FollowerFetch {
+    FollowerFetch {
+        replica_id: follower.id,
+        broker_epoch: follower.epoch,
+        leader_epoch: asked.current_leader_epoch,
+        fetch_offset: asked.fetch_offset,
+        last_fetched_epoch: asked.last_fetched_epoch,
+        log_start_offset: asked.log_start_offset,
+        cleaned: asked.cleaned,
+    }
+}
+
+/// Adds a row without records for each of the `fetches` that has none.
+async fn add_missing_rows(
+    node: &Node,
+    session: &FollowerSession,
+    fetches: Vec<(Key, FollowerFetch)>,
+    rows: &mut Vec<Row>,
+) {
+    let answered: BTreeSet<Key> = rows.iter().map(Row::key).collect();
+    for (key, fetch) in fetches.into_iter().filter(|(key, _)| !answered.contains(key)) {
+        rows.push(match session.take(&key) {
+            Some(waiting) => read(node, &waiting, 0, false).await,
+            None => Row::new(Uuid::from_u128(key.0), key.1, &fetch, ResponseError::NotLeaderOrFollower.code()),
+        });
+    }
 }
 
 /// Takes over how far the follower has written a stream. Returns whether its log agrees with this one.
@@ -148,12 +203,13 @@ async fn accepts_report(node: &Node, topic_id: Uuid, asked: &FetchPartition, fet
 }
 
 /// Takes over how far the follower's log reaches. Answers a row if there is something to say about that.
+/// `known` is the high watermark that the follower need not be sent again.
 async fn ask(
     node: &Node,
     session: &Arc<FollowerSession>,
     topic_id: Uuid,
     asked: &FetchPartition,
-    fetch: FollowerFetch,
+    (fetch, known): (FollowerFetch, Offset),
 ) -> Option<Row> {
     let FetchPartition { index, max_bytes, has_readers, stream, .. } = *asked;
     let partition = match node.replicas.get(topic_id, index) {
@@ -163,8 +219,7 @@ async fn ask(
     partition.count(Counted::FetchRequests, 1);
     match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
-            session
-                .wait(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() }, asked.high_watermark);
+            session.wait(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() }, known);
             None
         }
         Ok(ReadPosition::Diverges(end)) => {
@@ -245,6 +300,10 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
     let Waiting { partition, fetch, max_bytes, .. } = waiting;
     let max_bytes = left.min((*max_bytes).max(0) as usize);
     let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
+        // A row without records has no check of the range. Kafka stops fetching at a log start beyond its own log's end.
+        Ok(fetched) if fetch.fetch_offset < fetched.log_start_offset && node.image().is_joined => {
+            return Row::refused(partition, fetch, &Refusal::OffsetOutOfRange.into());
+        }
         Ok(fetched) => fetched,
         Err(error) => return Row::refused(partition, fetch, &error),
     };

@@ -37,5 +37,5 @@ pub(crate) async fn change<R: Clone>(
     if context.node.config.authorizer.is_none() {
         return Err((ResponseError::SecurityDisabled.code(), Some(text("No Authorizer is configured."))));
     }
-    context.node.submit(call, ADMIN_TIMEOUT).await.map_err(|error| (error.code(), None))
+    context.submit(call, ADMIN_TIMEOUT).await.map_err(|error| (error.code(), None))
 }

@@ -102,7 +102,7 @@ pub(crate) async fn submit_mutation<R: Clone>(
     timeout: Duration,
     throttle_time_ms: fn(&R) -> i32,
 ) -> Result<R, ResponseError> {
-    let response = context.node.submit(call.into().charged_to(mutation_payer(context)), timeout).await?;
+    let response = context.submit(call.into().charged_to(mutation_payer(context)), timeout).await?;
     context.connection.state.mute.for_at_least(Duration::from_millis(throttle_time_ms(&response).max(0) as u64));
     Ok(response)
 }

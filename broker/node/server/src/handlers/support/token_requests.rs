@@ -24,5 +24,5 @@ where
     (i16, T, Principal): Into<Call<R>>,
 {
     check_connection(context)?;
-    context.node.submit((version, request, context.connection.principal.clone()), ADMIN_TIMEOUT).await
+    context.submit((version, request, context.connection.principal.clone()), ADMIN_TIMEOUT).await
 }

@@ -23,7 +23,8 @@ pub(crate) async fn change(
     if let Err(error) = permission.check(context) {
         return (error.code(), Some(text(denial_message(error))));
     }
-    let refusal = match context.node.controller.change_voter(request, Instant::now() + timeout).await {
+    let refusal = match context.node.controller.change_voter(request, context.sender(), Instant::now() + timeout).await
+    {
         Ok(()) => return (0, None),
         Err(ChangeVoterError::NoAnswer(error)) => return (code_of(&error).code(), None),
         Err(ChangeVoterError::Refused(refusal)) => refusal,

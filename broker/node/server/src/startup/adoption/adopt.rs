@@ -14,6 +14,7 @@ use milena_storage::env::Env;
 use tokio::runtime::Handle;
 
 use super::dirs::{Dirs, warning_of_root};
+use super::join::{JOINED, has_joined};
 use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, check_node, gone_nodes, read_mark, survey};
 use crate::startup::log_dirs::random_uuid;
 use crate::startup::meeting::{self, Meeting};
@@ -39,7 +40,11 @@ pub(in crate::startup) async fn adopt(
 
     let mut facts = Facts::new();
     let mut own;
-    if source == Source::Kraft {
+    if has_joined(&config, &**disk)? {
+        // Its copy of Kafka's log is outdated, and so are the keystores that it names.
+        own = None;
+        kept_security::apply_joined(&**disk, &mut config)?;
+    } else if source == Source::Kraft {
         own = survey::kraft(&config, &dirs)?
             .inspect_err(|reason| {
                 tracing::warn!(target: LOG, "This node's copy of Kafka's metadata log cannot be used: {reason}");
@@ -160,6 +165,9 @@ impl Party for Adoption {
 
     fn check(&mut self, choice: &Choice) -> Result<(), Error> {
         self.check_late(Some(&choice.image))?;
+        if has_joined(&self.config, &*self.dirs.disk)? {
+            accept(milena_adoption::join::check_withheld(&choice.image, self.config.node_id))?;
+        }
         if choice.copy.is_dynamic && self.config.process_roles.controller && self.source == Source::Kraft {
             self.dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
         }
@@ -194,6 +202,7 @@ impl Party for Adoption {
         if let Some(choice) = choice {
             found(controller, Arc::clone(&dirs.disk), &dirs.path(FOUNDING), choice)?;
         }
+        kept_security::carry_over(&*dirs.disk, config, &dirs.path(FOUNDING))?;
         dirs.rename(FOUNDING, METADATA_DIRECTORY)?;
         if let Some(image) = choice.map(|choice| &choice.image).or(self.own.as_ref().map(|(_, image)| image)) {
             kept_security::update(&*dirs.disk, config, image);
@@ -238,5 +247,7 @@ pub(in crate::startup) fn tidy(config: &ServerConfig, disk: &dyn Disk) -> io::Re
     }
     disk.sync_dir(&ours)?;
     disk.sync_dir(home)?;
-    kafka_guard::remove_file(disk, &home.join(ADOPTING))
+    [JOINED, kept_security::JOINED_FILE, ADOPTING]
+        .into_iter()
+        .try_for_each(|name| kafka_guard::remove_file(disk, &home.join(name)))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_adoption::{Findings, Refusal, kraft, leave_out, release};
+use milena_adoption::{Findings, Refusal, join, kraft, leave_out, release};
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::adoption::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, Recovery, SET_ASIDE_DIRECTORY};
@@ -47,6 +47,9 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
         let (found, expected) = (found.display().to_string(), config.metadata_log_dir.display().to_string());
         return Err(StartError::MetadataElsewhere { found, expected }.into());
     }
+    if is_joined(&config, &dirs)? {
+        return Box::pin(super::join::release(config, dirs, say)).await;
+    }
     let sasl = security::load(&mut config, &*disk)?;
     let mut controller = describe(&mut config, &dirs).await?;
     security::of_controller(&mut controller, &config, &sasl)?;
@@ -66,6 +69,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
         return milena_replica::env::blocking(|| mover.tell(&env));
     }
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
+        accept(check_abandoned(&config, &dirs)?)?;
         abandon_adoption(&mut dirs)?;
         say("Released. This node never finished an adoption (the migration to Milena), so Apache Kafka will use its \
              own metadata from before the migration.");
@@ -88,17 +92,20 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
 }
 
 /// Runs the checks of a release that need no other node. It works beside the running node.
-pub fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal, Error> {
+pub async fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
+    if is_joined(&config, &dirs)? {
+        return Box::pin(super::join::rehearse_release(config, &dirs)).await;
+    }
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         let report = vec![
             "Kafka's own metadata will be used: this node was already released to Kafka, or never finished the \
                  migration to Milena"
                 .to_owned(),
         ];
-        return Ok(Rehearsal { report, findings: Findings::default() });
+        return Ok(Rehearsal { report, findings: check_abandoned(&config, &dirs)? });
     }
     let (copy, image) = read(&dirs.controller(&config)?, &disk, env)?;
 
@@ -115,6 +122,14 @@ pub fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal
         format!("The migration waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)),
     ];
     Ok(Rehearsal { report, findings })
+}
+
+/// Whether only this node is released, while Kafka's controllers run. Once an adoption has marked its choice, all nodes are.
+fn is_joined(config: &ServerConfig, dirs: &Dirs) -> Result<bool, Error> {
+    let is_under_kafka = config.joins_kafka() && !dirs.has(METADATA_DIRECTORY)?;
+    Ok((is_under_kafka || super::join::has_joined(config, &*dirs.disk)?)
+        && !dirs.has(ADOPTING)?
+        && !dirs.has(RELEASING)?)
 }
 
 /// Describes the controller. A node that met the others in ZooKeeper has its address from there.
@@ -266,6 +281,8 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
         kraft::BOOTSTRAP,
         RELEASING,
         LOST,
+        super::join::JOINED,
+        crate::kept_security::JOINED_FILE,
         bootstrap_records::FILE,
     ])?;
     let log = dirs.path(kraft::DIRECTORY);
@@ -298,12 +315,19 @@ fn prepare_metas(dirs: &mut Dirs, copy: &MetadataCopy, image: &MetadataImage) {
     }
 }
 
+/// A broker that was joined has written to its log dirs before the unfinished adoption.
+fn check_abandoned(config: &ServerConfig, dirs: &Dirs) -> Result<Findings, Error> {
+    let has_joined = super::join::has_joined(config, &*dirs.disk)?;
+    let marked = read_mark(&*dirs.disk, &dirs.path(ADOPTING))?.filter(|_| has_joined);
+    Ok(marked.map(|choice| join::check_release(&choice.image, config.node_id, dirs.log_dirs())).unwrap_or_default())
+}
+
 /// Gives Kafka directories back that still have its metadata.
 fn abandon_adoption(dirs: &mut Dirs) -> Result<(), Error> {
     if !dirs.is_guarded() {
         return Ok(());
     }
-    dirs.remove(&[ADOPTING, FOUNDING, meeting::NOTE_FILE])?;
+    dirs.remove(&[ADOPTING, FOUNDING, meeting::NOTE_FILE, super::join::JOINED, crate::kept_security::JOINED_FILE])?;
     for meta in &mut dirs.metas {
         meta.other.remove(INITIAL_CONTROLLERS);
         meta.other.remove(crate::startup::quorum_id::KEY);

@@ -3,9 +3,7 @@
 use milena_adoption::Refusal;
 use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
 use milena_metadata::MetadataImage;
-
-/// Kafka stores these keys for a listener and never applies them. Milena applies them.
-const IGNORED_BY_KAFKA: [&str; 3] = ["ssl.client.auth", "ssl.cipher.suites", "ssl.enabled.protocols"];
+use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
 
 /// What forbids an adoption.
 pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<Refusal> {
@@ -30,7 +28,7 @@ pub(super) fn of_both_moves(config: &ServerConfig, image: &MetadataImage) -> Vec
     let mut refusals = Vec::new();
     for listener in config.listeners.iter().chain(&config.controller_listeners).filter(|it| it.protocol.uses_tls()) {
         let of_file = of_listener(&config.static_config, &listener.name);
-        for name in IGNORED_BY_KAFKA {
+        for name in TLS_KEYS_THAT_KAFKA_IGNORES {
             let key = format!("listener.name.{}.{name}", listener.name.to_lowercase());
             // With SASL, only the listener's own key asks for a certificate.
             let is_own = listener.protocol.uses_sasl() && name == "ssl.client.auth";

@@ -172,6 +172,9 @@ pub struct Rehearsal {
 pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     super::check_state(&config, &*disk)?;
+    if config.joins_kafka() || super::join::has_joined(&config, &*disk)? {
+        return Box::pin(super::join::rehearse(config, now)).await;
+    }
     let source = source(&config, &*disk)?.ok_or_else(|| nothing_to_adopt(&config, &*disk))?;
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;

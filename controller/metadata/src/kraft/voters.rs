@@ -29,7 +29,7 @@ pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Vec<Voter>, WireError> {
 }
 
 /// Writes the fields after the record's version. Every voter supports `kraft.version` 0 and 1.
-pub(crate) fn encode(writer: &mut Writer<'_>, voters: &[Voter]) {
+pub fn encode(writer: &mut Writer<'_>, voters: &[Voter]) {
     writer.array(voters, |writer, voter| {
         writer.int32(voter.id);
         writer.uuid(voter.directory_id);

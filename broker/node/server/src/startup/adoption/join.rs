@@ -1,0 +1,256 @@
+//! A broker joins a running Apache Kafka, and leaves it again (docs/joining.md).
+//!
+//! Its directories keep Kafka's layout, and get the guard. The metadata log dir has the empty file `milena-joined`, and Kafka's
+//! `__cluster_metadata-0`, which is empty or outdated. That directory starts the adoption once `adoption.join` is removed.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use milena_adoption::{Findings, Refusal, adopt, join, kraft};
+use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
+use milena_controller::adoption::Error;
+use milena_controller::{Controller, METADATA_DIRECTORY};
+use milena_metadata::MetadataImage;
+use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
+use milena_replica::replica::directories::Directories;
+use milena_sasl::Opening;
+use milena_storage::disk::Disk;
+use milena_storage::log_dir::PartitionDirKind;
+use uuid::Uuid;
+
+use super::dirs::{Dirs, read_meta, warning_of_root};
+use super::{ADOPTING, LOG, Rehearsal, accept, check_node, refuse, security};
+use crate::kept_security::{self, JOINED_FILE};
+use crate::sasl::Sasl;
+use crate::startup::check::ReadOnly;
+use crate::startup::log_dirs::check_identity_of;
+use crate::startup::{self, describe_quorum, quorum_id};
+
+/// In the metadata log dir. It counts only beside the guard.
+pub(super) const JOINED: &str = "milena-joined";
+
+/// Whether Milena has run on these directories as a joined broker, and has neither released nor adopted them since.
+pub(in crate::startup) fn has_joined(config: &ServerConfig, disk: &dyn Disk) -> io::Result<bool> {
+    let home = &config.metadata_log_dir;
+    Ok(disk.exists(&home.join(JOINED))?
+        && read_meta(disk, home).is_some_and(|meta| meta.is_guarded)
+        && !disk.exists(&home.join(METADATA_DIRECTORY))?)
+}
+
+/// Checks what needs no controller. Before the first start, it puts the keystores in force that Kafka's broker has used.
+pub(in crate::startup) fn prepare(config: &mut ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
+    let refusals = check_config(config, disk)?;
+    if !refusals.is_empty() {
+        return Err(refuse(refusals));
+    }
+    if has_joined(config, disk)? {
+        return Ok(());
+    }
+
+    // The file may name a truststore that a dynamic config has replaced.
+    let log = kraft::read(disk, &config.metadata_log_dir).map_err(|error| {
+        let remedy = "It may hold dynamic configs for TLS. Start Kafka on this node once, and shut it down cleanly";
+        Refusal::new(format!("This node's copy of Kafka's metadata log cannot be read: {error}"), remedy)
+    })?;
+    Ok(kept_security::begin_with(config, &log.image)?)
+}
+
+fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Refusal>> {
+    let home = &config.metadata_log_dir;
+    let has_own_metadata =
+        config.log_dirs.iter().chain([home]).any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
+    let has_controllers = !(config.quorum.voters.is_empty() && config.quorum.bootstrap_servers.is_empty());
+    let problems = [
+        (
+            config.process_roles.controller,
+            "Only a broker can join: Milena never votes in Kafka's quorum",
+            "Set process.roles=broker on a new node. Controllers migrate last, without adoption.join",
+        ),
+        (
+            !has_controllers || config.quorum.zookeeper.is_some(),
+            "A broker can join only a Kafka in KRaft mode",
+            "Set controller.quorum.bootstrap.servers or controller.quorum.voters as on the other brokers",
+        ),
+        (
+            config.remote.is_some(),
+            "Tiered storage does not work in a joined broker",
+            "Remove remote.log.storage.system.enable from this broker's configuration",
+        ),
+        (
+            config.named_schema_topic().is_some(),
+            "The schema registry does not work in a joined broker",
+            "Remove the schema.registry.* keys from this broker's configuration",
+        ),
+        (
+            has_own_metadata || disk.exists(&home.join(ADOPTING))?,
+            "This node has migrated to Milena's own controllers, or has begun to",
+            "Remove adoption.join from the configuration",
+        ),
+    ];
+    let found = problems.into_iter().filter(|(is_found, ..)| *is_found);
+    Ok(found.map(|(_, reason, remedy)| Refusal::new(reason, remedy)).collect())
+}
+
+/// Fetches the current metadata, and gives `config` the cluster's id.
+async fn observe(config: &mut ServerConfig, sasl: &Sasl, disk: &dyn Disk) -> Result<Controller, Error> {
+    let cluster_id = check_identity_of(config, disk)?;
+    let mut of_quorum = describe_quorum(config, cluster_id, Uuid::nil(), None, disk)?;
+    startup::security::of_controller(&mut of_quorum, config, sasl)?;
+    if let Some(sasl) = &mut of_quorum.connector.sasl {
+        // Milena's controllers would take a handshake for the greeting of one of their nodes, and not say who they are.
+        sasl.opening = Opening::ApiVersions;
+    }
+
+    let controller = Controller::join(of_quorum).await?;
+    config.cluster_id = Some(controller.cluster_id().await);
+    Ok(controller)
+}
+
+/// Whether the directories are formatted, and so may be those of a Kafka.
+fn is_formatted(config: &ServerConfig, disk: &dyn Disk) -> bool {
+    let mut dirs = config.log_dirs.iter().chain([&config.metadata_log_dir]);
+    dirs.any(|dir| read_meta(disk, dir).is_some_and(|meta| meta.cluster_id.is_some()))
+}
+
+/// Connects to Kafka's controllers, checks this node against their metadata, and marks its directories.
+pub(in crate::startup) async fn enter(
+    config: &mut ServerConfig,
+    sasl: &Sasl,
+    disk: &Arc<dyn Disk>,
+) -> Result<Controller, Error> {
+    // Later starts find missing logs and log dirs as any start does, also if the disk with the mark is lost.
+    let is_first = !has_joined(config, &**disk)?;
+    let is_guarded = config.log_dirs.iter().any(|dir| read_meta(&**disk, dir).is_some_and(|meta| meta.is_guarded));
+    let is_kafkas = is_first && !is_guarded && is_formatted(config, &**disk);
+    let mut dirs = is_kafkas.then(|| Dirs::lock(config, disk)).transpose()?;
+    dirs.as_ref().map(Dirs::check_writable).transpose()?;
+
+    let controller = observe(config, sasl, &**disk).await?;
+    let image = controller.image();
+    for warning in accept(check(config, dirs.as_ref(), &image))? {
+        tracing::warn!(target: LOG, "{warning}");
+    }
+
+    let home = &config.metadata_log_dir;
+    if is_first {
+        disk.create_dir_all(&home.join(kraft::DIRECTORY))?;
+        kept_security::update(&**disk, config, &image);
+        disk.replace(&home.join(JOINED), b"")?;
+        dirs.as_mut().map(Dirs::guard).transpose()?;
+    }
+    tracing::info!(
+        target: LOG,
+        "Joining the Apache Kafka cluster {}. This is experimental. To give this node to Kafka, stop Milena and run \
+         \"milena storage release\"",
+        controller.cluster_id().await
+    );
+    Ok(controller)
+}
+
+fn check(config: &ServerConfig, dirs: Option<&Dirs>, image: &MetadataImage) -> Findings {
+    let mut findings = match dirs {
+        Some(dirs) => check_node(config, dirs, image),
+        None => Findings { refusals: security::of_adoption(config, image), warnings: Vec::new() },
+    };
+    findings.refusals.extend(join::check(image).refusals);
+    findings.warnings.extend(dirs.and(warning_of_root(config)));
+    findings
+}
+
+/// Whether a replica that Kafka holds for eligible has no log. Only a registration as after a crash removes it from the ELR.
+pub(in crate::startup) fn lacks_eligible_log(image: &MetadataImage, id: i32, directories: &Directories) -> bool {
+    let found = (0..directories.len()).flat_map(|log_dir| directories.partitions(log_dir));
+    let logs: BTreeSet<_> =
+        found.filter(|it| it.kind == PartitionDirKind::Current).map(|it| it.topic_partition).collect();
+    image.topics.iter().any(|topic| {
+        let mut eligible = topic.partitions.iter().filter(|(_, partition)| partition.elr.contains(&id));
+        eligible
+            .any(|(index, _)| !logs.contains(&milena_protocol::TopicPartition::new(Arc::clone(&topic.name), *index)))
+    })
+}
+
+/// Reads the metadata from Kafka's controllers, for a command that runs in place of the broker or beside it.
+async fn current_image(config: &mut ServerConfig, disk: &dyn Disk) -> Result<Arc<MetadataImage>, Error> {
+    if !config.joins_kafka() {
+        kept_security::apply_joined(disk, config)?;
+    }
+    let sasl = startup::security::load(config, disk)?;
+    Ok(observe(config, &sasl, disk).await?.image())
+}
+
+/// Runs the checks of a start, and says how this broker would differ from Kafka's. It writes nothing.
+pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehearsal, Error> {
+    let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
+    if config.joins_kafka() {
+        prepare(&mut config, &*disk)?;
+    }
+    let dirs = is_formatted(&config, &*disk).then(|| Dirs::lock(&mut config, &disk)).transpose()?;
+    dirs.as_ref().map(Dirs::check_writable).transpose()?;
+    let image = current_image(&mut config, &*disk).await?;
+
+    let log_dirs = dirs.as_ref().map_or(&[][..], Dirs::log_dirs);
+    let mut report = adopt::report(&image, config.node_id, log_dirs, &config.static_config, now);
+    let mut findings = check(&config, dirs.as_ref(), &image);
+    if !config.joins_kafka() {
+        findings.refusals.extend(join::check_withheld(&image, config.node_id).refusals);
+        findings.warnings.extend((!config.tls.is_empty()).then(|| {
+            let keys = TLS_KEYS_THAT_KAFKA_IGNORES.join(", ");
+            format!("Not checked: the migration refuses dynamic configs for {keys} that differ from this file")
+        }));
+        report.push("The migration waits for all controllers, and for all brokers that were running".to_owned());
+        return Ok(Rehearsal { report, findings });
+    }
+
+    let (of_kafka, of_milena): (Vec<_>, Vec<_>) =
+        image.brokers.iter().map(|it| it.id).partition(|id| image.runs_kafka(*id));
+    report.push(format!("Brokers that run Apache Kafka: {of_kafka:?}, and Milena: {of_milena:?}"));
+    let is_here =
+        |id: &Uuid| log_dirs.iter().any(|dir| dir.meta_properties().is_some_and(|it| it.directory_id == Some(*id)));
+    if image.brokers.get(config.node_id).is_some_and(|broker| !broker.log_dirs.iter().any(is_here)) {
+        findings.warnings.push(format!(
+            "Broker {} is registered with other log dirs. Milena would take its place without its records. Give a new \
+             broker a new node.id",
+            config.node_id
+        ));
+    }
+    findings.warnings.extend(Box::pin(super::differences::from_kafka(&config, &image)).await);
+    findings.warnings.extend(join::OFF_WHILE_JOINED.map(|what| format!("Off while joined: {what}")));
+    Ok(Rehearsal { report, findings })
+}
+
+/// Checks that Kafka can start on the directories of a joined broker.
+async fn check_release(config: &mut ServerConfig, dirs: &Dirs) -> Result<Findings, Error> {
+    let image = current_image(config, &*dirs.disk).await?;
+    let mut findings = join::check_release(&image, config.node_id, dirs.log_dirs());
+    if kept_security::is_used(config, &image) {
+        findings.warnings.push(
+            "This broker has dynamic configs for TLS or SASL. Until Kafka has reached its controller, it uses the \
+             values that it had before Milena, or those in the configuration file"
+                .to_owned(),
+        );
+    }
+    Ok(findings)
+}
+
+/// As [`release`], without a change. It works beside the running broker.
+pub(super) async fn rehearse_release(mut config: ServerConfig, dirs: &Dirs) -> Result<Rehearsal, Error> {
+    let report = vec!["This broker's log dirs. The other nodes keep running".to_owned()];
+    Ok(Rehearsal { report, findings: check_release(&mut config, dirs).await? })
+}
+
+/// Gives the directories of a stopped broker to Kafka. No other node takes part.
+pub(super) async fn release(mut config: ServerConfig, mut dirs: Dirs, say: fn(&str)) -> Result<(), Error> {
+    for warning in accept(check_release(&mut config, &dirs).await?)? {
+        say(&format!("warning: {warning}"));
+    }
+
+    for meta in &mut dirs.metas {
+        meta.other.retain(|key, _| key != quorum_id::KEY && key != INITIAL_CONTROLLERS);
+    }
+    // The files go last: with the guard and without them, the directories would pass for an unfinished adoption.
+    dirs.lift()?;
+    dirs.remove(&[JOINED, JOINED_FILE])?;
+    say("Released. You can now start Apache Kafka on these directories, in the version that the other brokers run.");
+    Ok(())
+}

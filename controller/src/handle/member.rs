@@ -1,0 +1,233 @@
+//! A member of Milena's own quorum, voter or observer, and the thread that it runs on.
+
+use std::{
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    thread::JoinHandle,
+};
+
+use milena_metadata::Operation;
+use milena_storage::{disk::Disk, env::Env};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot, watch},
+    time::Instant,
+};
+
+use super::StartError;
+use crate::{
+    active::writer::{REQUESTS_MAX, Writer},
+    changes::Published,
+    config::ControllerConfig,
+    joining::admission,
+    leader_requests::Leader,
+    log::{SET_ASIDE_DIRECTORY, segments::exists},
+    past::starts::Starts,
+    peers::{
+        Peers, answering,
+        message::{Answer as PeerAnswer, Request as PeerRequest, Role},
+        pool::Pool,
+        reversed,
+    },
+    raft::{RaftNode, answers::Answers, leaderless, snapshots::SnapshotLimits, succession},
+    submit::{Request, SubmitError, Submitted},
+};
+
+/// Dropping it stops the thread, without waiting for it.
+pub(super) struct Member {
+    pub(super) node: RaftNode,
+    /// That of the thread.
+    pub(super) runtime: Handle,
+    pub(super) peers: Arc<Peers>,
+    pub(super) env: Env,
+    leader: Leader,
+    requests: mpsc::Sender<Request>,
+    stop: watch::Sender<bool>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Member {
+    pub(super) async fn open(
+        mut config: ControllerConfig,
+        disk: Arc<dyn Disk>,
+        env: Env,
+        published: Arc<Published>,
+    ) -> Result<Self, StartError> {
+        config.has_lost_log |= exists(&*disk, &config.dir.join(SET_ASIDE_DIRECTORY))?;
+        let starts = Starts::open(&config, Arc::clone(&disk), &env)?;
+        if starts.is_refused() {
+            return Err(StartError::OlderCopy);
+        }
+        let peers = Peers::new(&config, Arc::clone(&published), starts);
+        let (opened, open_result) = oneshot::channel();
+        let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
+        let (stop, stopped) = watch::channel(false);
+        let (inbox_of, clock) = (requests.downgrade(), Arc::clone(&env.clock));
+        let answers = Arc::new(Answers::new(Arc::clone(&peers), Arc::clone(&published), inbox_of, clock));
+        let pool = Arc::new(Pool::new(Arc::clone(&peers)));
+
+        let parts = Parts {
+            config,
+            disk,
+            env: env.clone(),
+            published,
+            peers: Arc::clone(&peers),
+            answers: Arc::clone(&answers),
+            pool: Arc::clone(&pool),
+            inbox,
+            again: requests.downgrade(),
+        };
+        let running = parts.run(stopped, opened);
+        let (runtime, thread) = if env.disk_threads.are_there() {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let handle = runtime.handle().clone();
+            let thread = std::thread::Builder::new().name("controller".to_owned());
+            let run = move || {
+                runtime.block_on(running);
+                // A drop would wait for lookups of host names. That of a stopped container may take ten seconds.
+                runtime.shutdown_background();
+            };
+            (handle, Some(thread.spawn(run)?))
+        } else {
+            tokio::spawn(running);
+            (Handle::current(), None)
+        };
+        // Dropped here, `stop` ends the thread.
+        let node = open_result.await.map_err(|_| StartError::Raft("its thread died".to_owned()))??;
+        let thread = Mutex::new(thread);
+        let leader = Leader { node: node.clone(), answers, pool };
+        Ok(Self { node, runtime, peers, env, leader, requests, stop, thread })
+    }
+
+    pub(super) async fn ask(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
+        let (answer, receiver) = oneshot::channel();
+        let request = Request { operation, deadline, answer, forwarded: false, sent_after: None };
+        self.requests.send(request).await.map_err(|_| SubmitError::Stopped)?;
+        receiver.await.map_err(|_| SubmitError::Stopped)?
+    }
+
+    /// On the controller's thread, where connections to the others live.
+    pub(super) async fn ask_leader(&self, request: PeerRequest, deadline: Instant) -> Result<PeerAnswer, SubmitError> {
+        let leader = self.leader.clone();
+        let asked = self.runtime.spawn(async move { leader.ask(&request, deadline).await });
+        asked.await.unwrap_or(Err(SubmitError::Stopped))
+    }
+
+    pub(super) async fn shutdown(&self) {
+        self.stop.send_replace(true);
+        // The thread drops its end last of all.
+        self.stop.closed().await;
+        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(thread) = thread
+            && thread.join().is_err()
+        {
+            tracing::error!("The controller's thread panicked. This is a bug in Milena, please report it");
+        }
+    }
+}
+
+/// What the thread works with.
+struct Parts {
+    config: ControllerConfig,
+    disk: Arc<dyn Disk>,
+    env: Env,
+    published: Arc<Published>,
+    peers: Arc<Peers>,
+    answers: Arc<Answers>,
+    pool: Arc<Pool>,
+    inbox: mpsc::Receiver<Request>,
+    again: mpsc::WeakSender<Request>,
+}
+
+impl Parts {
+    /// The life of the thread.
+    async fn run(self, mut stopped: watch::Receiver<bool>, opened: oneshot::Sender<Result<RaftNode, StartError>>) {
+        let started = tokio::select! {
+            started = self.start() => started,
+            reason = self.peers.refusals.lasting() => Err(StartError::Refused(reason)),
+            // Whoever waited for the start has gone.
+            _ = stopped.wait_for(|stop| *stop) => return,
+        };
+        let (node, joins_as) = match started {
+            Ok(started) => started,
+            Err(error) => {
+                // The same: there is nobody to tell.
+                let _ = opened.send(Err(error));
+                return;
+            }
+        };
+        let _ = opened.send(Ok(node.clone()));
+
+        let Self { config, env, published, peers, answers, pool, inbox, again, .. } = self;
+        let ways = (Arc::clone(&peers), Arc::clone(&pool));
+        let mut writer = Writer::new(&config, env, node.clone(), Arc::clone(&published), ways, inbox, again);
+        let limits = SnapshotLimits { bytes: config.snapshot_bytes, interval: config.snapshot_interval };
+        let joining = async {
+            if let Some(role) = joins_as {
+                admission::join(&peers, &pool, node.member(), role).await;
+            }
+            let settling = async {
+                let leader = Leader { node: node.clone(), answers, pool: Arc::clone(&pool) };
+                if config.is_controller && peers.is_static() {
+                    leader.introduce(&peers).await;
+                } else if config.is_controller {
+                    leader.settle(&peers, config.joins_by_itself).await;
+                }
+            };
+            // While it asks to be taken in, it says so itself.
+            let complaining = Box::pin(leaderless::complain(&node, &peers, &pool));
+            tokio::join!(Box::pin(settling), complaining, leaderless::search(&node, &peers));
+        };
+        tokio::select! {
+            () = writer.run() => {}
+            () = node.follow_members() => {}
+            () = succession::succeed(&node, &peers) => {}
+            () = node.send_heartbeats() => {}
+            () = node.resign_when_unfit() => {}
+            () = node.resign_when_out_of_reach(config.broker_session_timeout) => {}
+            () = node.keep_voters() => {}
+            () = node.make_snapshots(limits) => {}
+            () = joining => {}
+            // It does not heal: whoever waits is told at once.
+            reason = node.failed() => tracing::error!("The metadata quorum failed: {reason}"),
+            // The others refuse this copy of the metadata log.
+            () = peers.starts.until_refused() => {
+                tracing::error!("The controller is shutting down: {}", StartError::OlderCopy);
+            }
+            () = async {
+                // An error says that the last handle is gone.
+                let _ = stopped.wait_for(|stop| *stop).await;
+                node.hand_over().await;
+            } => {}
+        }
+        drop(writer);
+        if let Err(error) = node.shutdown().await {
+            tracing::error!("The metadata log was not closed cleanly: {error}");
+        }
+        published.close();
+    }
+
+    /// Listens, opens the log and takes part. Others are answered before that, too: new nodes ask each other how to begin.
+    async fn start(&self) -> Result<(RaftNode, Option<Role>), StartError> {
+        let answers = &self.answers;
+        let (listeners, closed) = answering::listen(&self.config).map_err(StartError::Listener)?;
+        if !listeners.is_empty() {
+            self.peers.is_listening.store(true, Ordering::Release);
+            // Ends with the runtime.
+            let clock = Arc::clone(&self.env.clock);
+            tokio::spawn(answering::serve(listeners, clock, Arc::clone(&self.peers), Arc::clone(answers)));
+        }
+        let (disk, published) = (Arc::clone(&self.disk), Arc::clone(&self.published));
+        let opened = RaftNode::open(&self.config, disk, &self.env, published, Arc::clone(&self.peers)).await?;
+        if let Some(error) = closed {
+            if opened.has_others() {
+                return Err(StartError::Listener(error));
+            }
+            tracing::warn!("The controller's listener could not be opened, so this node runs without it: {error}");
+        }
+        answers.begin(opened.node().clone());
+        let joins_as = opened.joins_as();
+        // The same: the controllers may send the log on connections that this node opens.
+        tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(answers)));
+        Ok((opened.run().await?, joins_as))
+    }
+}
