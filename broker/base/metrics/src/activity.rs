@@ -19,6 +19,8 @@ pub const KEY: i16 = 0x4D41;
 pub struct Activity {
     /// The broker's release.
     pub version: String,
+    /// Whether the broker has joined an Apache Kafka cluster, so that the controllers are Kafka's.
+    pub is_joined: bool,
     /// The broker's clock.
     pub now_ms: i64,
     /// When the broker started.

@@ -22,4 +22,27 @@ impl Client {
         check(i16::from_be_bytes(*code), None)?;
         serde_json::from_slice(json).map(Some).map_err(|error| unreadable(error.to_string()))
     }
+
+    /// Replaces an `UnsupportedVersionException` if the cluster is joined, because no upgrade helps there. `tool` names the caller.
+    pub async fn explain_if_joined(&mut self, tool: &str, error: Error) -> Error {
+        if !error.is_unsupported_version() || !Box::pin(self.is_joined()).await {
+            return error;
+        }
+        let message = format!(
+            "{tool} does not work while Milena brokers are joined to an Apache Kafka cluster (adoption.join=true). See \
+             docs/joining.md."
+        );
+        Error { message, ..error }
+    }
+
+    /// Asks the first Milena broker that responds. `false` if there is none.
+    async fn is_joined(&mut self) -> bool {
+        let Ok(nodes) = self.cluster().await.map(|cluster| cluster.nodes.clone()) else { return false };
+        for id in nodes.into_keys() {
+            if let Ok(Some(activity)) = self.activity(id).await {
+                return activity.is_joined;
+            }
+        }
+        false
+    }
 }

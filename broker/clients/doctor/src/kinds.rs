@@ -544,6 +544,14 @@ kinds! {
             space on them, or raise that topic's max.message.bytes. A compacted topic rejects records without a key. \
             The broker keeps retrying.",
     }
+    CLUSTER_JOINED "cluster-joined" Note {
+        title: "Milena brokers have joined an Apache Kafka cluster",
+        consequence: "The cluster has only Apache Kafka's guarantees. These features are off: scrubbing, automatic \
+            repairs, milena verify, the check before a reassigned log is deleted, tombstones that wait for all \
+            replicas, the election of the best log, fast failover, mirrors and tiered storage.",
+        cure: "While you try Milena, keep a replica of every partition on an Apache Kafka broker. To turn the features \
+            on, finish the move as docs/joining.md describes.",
+    }
 }
 
 #[cfg(test)]

@@ -174,9 +174,28 @@ impl Partition {
     }
 }
 
-/// Returns the rates of the topics with traffic, summed over the brokers. Returns `None` if no broker has answered.
+/// Whether Milena brokers have joined an Apache Kafka cluster.
+fn is_joined(activities: &Each<Activity>) -> bool {
+    activities.values().flatten().any(|activity| activity.is_joined)
+}
+
+/// Whether Apache Kafka brokers run beside joined Milena brokers. Sums of activities then lack their share.
+pub(crate) fn is_mixed(activities: &Each<Activity>) -> bool {
+    is_joined(activities) && activities.values().any(|it| it.as_ref().is_err_and(Error::is_unsupported_version))
+}
+
+/// Returns the program that a broker runs. Returns `None` if the broker has not answered, or the cluster is not joined.
+pub(crate) fn program(activities: &Each<Activity>, id: i32) -> Option<&'static str> {
+    match activities.get(&id).filter(|_| is_joined(activities))? {
+        Ok(_) => Some("Milena"),
+        Err(error) => error.is_unsupported_version().then_some("Apache Kafka"),
+    }
+}
+
+/// Returns the rates of the topics with traffic, summed over the brokers. Returns `None` if no broker has answered,
+/// or if the cluster is mixed.
 pub(crate) fn rates(activities: &Each<Activity>) -> Option<BTreeMap<String, TopicRates>> {
-    activities.values().flatten().next()?;
+    activities.values().flatten().next().filter(|_| !is_mixed(activities))?;
 
     let mut sums: BTreeMap<String, TopicRates> = BTreeMap::new();
     for rates in activities.values().flatten().flat_map(|activity| &activity.topics) {
@@ -220,4 +239,21 @@ async fn list_offsets(pool: &Pool, partitions: impl Iterator<Item = (i32, TopicP
         offsets.extend(rows.map(|row| (TopicPartition::new(&topic.name, row.partition_index), row.offset)));
     }
     offsets
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_joined_cluster_shows_programs_and_a_mixed_one_has_no_topic_rates() {
+        let milena = |is_joined| (1, Ok(Activity { is_joined, ..Activity::default() }));
+        let failed = |id, class| (id, Err(Error::local(class, "")));
+
+        let mixed = Each::from([milena(true), failed(2, "UnsupportedVersionException"), failed(3, "TimeoutException")]);
+        assert_eq!([1, 2, 3].map(|id| program(&mixed, id)), [Some("Milena"), Some("Apache Kafka"), None]);
+        assert!(rates(&mixed).is_none());
+        assert!(rates(&Each::from([milena(true)])).is_some());
+        assert_eq!(program(&Each::from([milena(false)]), 1), None);
+    }
 }

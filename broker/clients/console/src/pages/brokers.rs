@@ -10,7 +10,7 @@ use milena_client::{Error, activity::Activity, error::code, quorum, verification
 use super::{Outcome, configs, live, rebalance, still};
 use crate::{
     kafka::{
-        cluster::{Each, Layout},
+        cluster::{Each, Layout, program},
         configs::Owner,
         rights::may_describe_cluster,
     },
@@ -93,6 +93,7 @@ impl Nodes {
                     } @else {
                         "Node " (id)
                     }
+                    @if let Some(name) = program(&self.activities, id) { " " (badge("plain", name)) }
                 }
                 td { @match self.registered.get(&id) {
                     Some(true) if self.is_silent(id) => (badge("warn", "no response")),

@@ -50,7 +50,13 @@ fn from_brokers<T>(outcomes: &Each<T>, list: impl FnOnce(&[(i32, &T)]) -> Markup
         return view::card("", failures.next().map(|(_, error)| view::failure(error)).unwrap_or_default());
     }
     html! {
-        @for (id, error) in failures { p.notice.warn { "Node " (id) " is missing: " (Lines(&error.message)) } }
+        @for (id, error) in failures {
+            @if error.is_unsupported_version() {
+                p.notice { "Node " (id) " is not shown: " (Lines(&error.message)) }
+            } @else {
+                p.notice.warn { "Node " (id) " is missing: " (Lines(&error.message)) }
+            }
+        }
         (view::card("", list(&answers)))
     }
 }

@@ -15,7 +15,7 @@ use tokio::{task::spawn_local, time::timeout};
 use super::{Outcome, brokers::Nodes, health, live, mirrors};
 use crate::{
     connect::State,
-    kafka::cluster::{Each, Layout},
+    kafka::cluster::{Each, Layout, is_mixed},
     view::{
         self,
         chart::{Series, chart},
@@ -152,7 +152,8 @@ fn charts(visit: &Visit<'_>, activities: &Each<Activity>) -> Markup {
     let rates = [Series("records", sum(|it| it.messages_in)), Series("requests", sum(|it| it.requests))];
     let latency = [Series("p99", worst(|it| it.produce_p99_ms)), Series("p50", worst(|it| it.produce_p50_ms))];
     html! {
-        .charts.waiting[!visit.wants_all()] {
+        @if is_mixed(activities) { p.notice { "The charts show only the brokers that run Milena." } }
+        div.charts.waiting[!visit.wants_all()] {
             (chart("Throughput", &traffic, text::byte_rate))
             (chart("Rate", &rates, text::rate))
             (chart("Produce latency", &latency, text::span))

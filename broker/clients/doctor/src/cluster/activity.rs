@@ -6,7 +6,7 @@ use milena_client::{
     activity::{Activity, Aside, Refusal, Subject},
 };
 
-use super::{ask_brokers, dead_letters, disks::size, layout::Layout, schemas, scrubbing, store};
+use super::{ask_brokers, dead_letters, disks::size, joined, layout::Layout, schemas, scrubbing, store};
 use crate::{
     CLIENT_ID, kinds,
     report::{Finding, Observations, Report, list, tool, word},
@@ -27,15 +27,18 @@ pub(super) async fn examine(
     report: &mut Report,
 ) -> Vec<(i32, Activity)> {
     let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| client.activity(id).await).await;
-    if answers.iter().any(|(_, activity)| activity.is_none()) {
-        gaps.push(ONLY_MILENA.to_owned());
+    let kafka: Vec<i32> = answers.iter().filter(|(_, activity)| activity.is_none()).map(|(id, _)| *id).collect();
+    let brokers: Vec<_> = answers.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
+    if !kafka.is_empty() {
+        let others = if brokers.is_empty() { String::new() } else { format!(" (left out: broker {})", list(&kafka)) };
+        gaps.push(format!("{ONLY_MILENA}{others}"));
     }
 
-    let brokers: Vec<_> = answers.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
     report.add("certificates", judge_certificates(&brokers), gaps.clone());
     report.add("refusals", judge_refusals(&brokers), gaps.clone());
     report.add("aside", judge_aside(&brokers), gaps.clone());
-    let mut health = judge_health(layout, &brokers);
+    let mut health = judge_health(layout, &brokers, &kafka);
+    health.extend(joined::judge(&brokers, &kafka));
     health.extend(dead_letters::judge(&brokers, unfit));
     health.extend(schemas::judge(&brokers));
     health.extend(scrubbing::judge(&brokers));
@@ -43,10 +46,12 @@ pub(super) async fn examine(
     report.add("health", health, gaps.clone());
     store::examine(&brokers, gaps, report);
     report.excuse(ONLY_MILENA);
+    joined::correct_advice(&mut report.findings);
     brokers
 }
 
-fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
+/// `kafka` has the ids of the Apache Kafka brokers that respond.
+fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> Vec<Finding> {
     let mut seen = Observations::default();
     for (id, activity) in brokers {
         for log_dir in &activity.hanging {
@@ -79,7 +84,9 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
             seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);
         }
         // If this client cannot reach the leader either, another finding reports that.
-        let answers = |leader: &i32| layout.unlisted.contains(leader) || brokers.iter().any(|(id, _)| id == leader);
+        let answers = |leader: &i32| {
+            layout.unlisted.contains(leader) || kafka.contains(leader) || brokers.iter().any(|(id, _)| id == leader)
+        };
         for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| answers(leader)) {
             seen.add(&kinds::LEADER_UNREACHABLE, format!("broker {id} cannot fetch from broker {leader}: {error}"), []);
         }
@@ -184,6 +191,14 @@ mod tests {
         assert_eq!(check(365, -1), ["certificate-expired"]);
         assert_eq!(check(28, 7 * 24 * HOUR_MS), [""; 0]);
         assert_eq!(check(28, 7 * 24 * HOUR_MS - 1), ["certificate-expiring"]);
+    }
+
+    #[test]
+    fn an_unreachable_kafka_leader_is_reported_if_it_responds_to_the_doctor() {
+        let brokers =
+            [(1, Activity { unreachable_leaders: [(2, "refused".to_owned())].into(), ..Activity::default() })];
+        assert_eq!(ids(&judge_health(&Layout::default(), &brokers, &[2])), ["leader-unreachable"]);
+        assert_eq!(ids(&judge_health(&Layout::default(), &brokers, &[])), [""; 0]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod dead_letters;
 mod disks;
 mod groups;
 mod growth;
+mod joined;
 mod layout;
 mod mirrors;
 mod offsets;

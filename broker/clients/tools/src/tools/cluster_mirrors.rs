@@ -125,7 +125,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "verify" => Box::pin(verify::run(session, config)).await,
         _ => delete(session).await,
     };
-    done.map_err(|error| End::failed(printable(&error.message)))
+    let Err(error) = done else { return Ok(()) };
+    let error = session.client.explain_if_joined("milena cluster-mirrors", error).await;
+    Err(End::failed(printable(&error.message)))
 }
 
 fn action(options: &Options) -> Result<&'static str, End> {

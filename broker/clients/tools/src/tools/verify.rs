@@ -82,8 +82,11 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         }
         Ok::<(), Error>(())
     };
-    try_join_all(clients.into_iter().zip(&requests).map(|(client, (leader, all))| verify_all(client, *leader, all)))
-        .await?;
+    let leaders = clients.into_iter().zip(&requests).map(|(client, (leader, all))| verify_all(client, *leader, all));
+    let outcome = try_join_all(leaders).await;
+    if let Err(error) = outcome {
+        return Err(client.explain_if_joined("milena verify", error).await.into());
+    }
 
     let (_, verdicts) = state.into_inner();
     let [equal, different, damaged, unseen] = [Verdict::Equal, Verdict::Different, Verdict::Damaged, Verdict::NotSeen]
