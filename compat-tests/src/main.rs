@@ -202,6 +202,12 @@ enum Task {
     Kubernetes(kubernetes::Options),
     /// Milena adopts the directories of a real Apache Kafka, and releases them to it again.
     Moving(moving::Options),
+    /// Milena brokers serve beside Apache Kafka's brokers, under its controllers.
+    Joining {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// Milena follows a running Apache Kafka or Milena with equal offsets, and takes over its clients.
     Mirroring(mirroring::Options),
     /// The schema registry with real clients, under kills, and on the topic of another registry.
@@ -334,6 +340,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Zookeeper { only } => zookeeper::run(&tools, only.as_deref()),
         Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),
+        Task::Joining { only } => Ok(moving::joining::run(&tools, only.as_deref())),
         Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
         Task::Schemas(options) => schemas::run(&options, &tools),
         Task::Applications { only } => Ok(applications::run(&tools, only.as_deref())),

@@ -21,7 +21,8 @@ use crate::{
 };
 use page::Page;
 
-const GUIDES: [&str; 11] = [
+const GUIDES: [&str; 12] = [
+    "joining-kafka",
     "moving-from-a-hosted-kafka",
     "moving-from-kafka",
     "metrics-pipeline",
@@ -34,8 +35,8 @@ const GUIDES: [&str; 11] = [
     "../security",
     "../recovery",
 ];
-/// The gate leaves these out. One waits for the cut-over from a Kafka, and the others need Telegraf or an identity provider.
-const SLOW: [&str; 3] = ["moving-from-a-hosted-kafka", "metrics-pipeline", "sign-in"];
+/// The gate leaves these out. Two wait for a Kafka, and the others need Telegraf or an identity provider.
+const SLOW: [&str; 4] = ["joining-kafka", "moving-from-a-hosted-kafka", "metrics-pipeline", "sign-in"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] = &[
     ("recovery", &["The log of orders-0 is missing"]),

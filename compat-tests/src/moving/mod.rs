@@ -4,6 +4,7 @@ mod agreement;
 mod clients;
 mod figure;
 mod files;
+pub(crate) mod joining;
 pub(crate) mod site;
 mod trips;
 

@@ -178,12 +178,17 @@ impl Site {
         (1..=self.members.len()).collect()
     }
 
-    fn with_role(&self, role: &str) -> Vec<usize> {
+    pub(super) fn with_role(&self, role: &str) -> Vec<usize> {
         self.all().into_iter().filter(|id| self.layout.roles[id - 1].contains(role)).collect()
     }
 
     pub(crate) fn running_brokers(&self) -> Vec<usize> {
         self.with_role("broker").into_iter().filter(|id| self.members[id - 1].running.is_some()).collect()
+    }
+
+    /// The program that runs on this node.
+    pub(super) fn side(&self, id: usize) -> Option<Side> {
+        self.members[id - 1].running
     }
 
     pub(crate) fn node(&self, id: usize) -> &Node {
@@ -281,7 +286,7 @@ impl Site {
         brokers.iter().try_for_each(|id| until(|| is_whole(*id)))
     }
 
-    fn metadata(&self, id: usize) -> Outcome<MetadataResponse> {
+    pub(super) fn metadata(&self, id: usize) -> Outcome<MetadataResponse> {
         let request = MetadataRequest::default().with_topics(None);
         Ok(Connection::open(&self.node(id).bootstrap())?.call(9, &request)?.response().ok_or("no Metadata")?)
     }
@@ -375,9 +380,15 @@ impl Site {
 
     /// Runs `milena storage` beside whatever runs on the node. It must end with this code.
     pub(crate) fn beside(&self, id: usize, arguments: &str, code: i32) -> Outcome {
+        self.said_beside(id, arguments, code).map(drop)
+    }
+
+    /// The same, and returns what it has printed.
+    pub(super) fn said_beside(&self, id: usize, arguments: &str, code: i32) -> Outcome<String> {
         let output = self.storage(id, arguments).output()?;
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        require(output.status.code() == Some(code), &format!("{arguments} on node {id} ends with {code}: {said}"))
+        require(output.status.code() == Some(code), &format!("{arguments} on node {id} ends with {code}: {said}"))?;
+        Ok(said)
     }
 
     /// The step must change no byte in the directories of these nodes.

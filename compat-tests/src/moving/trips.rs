@@ -119,7 +119,7 @@ fn change_file_to_kraft(site: &Site, id: usize) -> Outcome {
     Ok(fs::write(site.node(id).properties(), lines.join("\n"))?)
 }
 
-fn kafka_does_not_start(site: &mut Site, ids: &[usize]) -> Outcome {
+pub(super) fn kafka_does_not_start(site: &mut Site, ids: &[usize]) -> Outcome {
     site.without_change(ids, |site| {
         site.launch(Kafka, ids)?;
         ids.iter().try_for_each(|id| site.require_end(*id, 1, "in-use-by-milena"))
@@ -135,9 +135,9 @@ fn dry_run_beside_kafka(site: &mut Site, id: usize) -> Outcome {
     site.node(id).thaw()
 }
 
-struct Trip<'a> {
-    site: &'a mut Site,
-    clients: Clients,
+pub(super) struct Trip<'a> {
+    pub(super) site: &'a mut Site,
+    pub(super) clients: Clients,
     side: Side,
     /// The number of switches so far.
     stage: usize,
@@ -154,6 +154,11 @@ impl<'a> Trip<'a> {
             site.format()?;
         }
         site.start(side, &site.all())?;
+        Self::on_running(site, side)
+    }
+
+    /// `side` is the program of the controllers.
+    pub(super) fn on_running(site: &'a mut Site, side: Side) -> Outcome<Self> {
         let clients = Clients::start(site)?;
         let has_newest_levels = site.layout.release == Release::V4_4_0;
         Ok(Self {
@@ -169,7 +174,7 @@ impl<'a> Trip<'a> {
     }
 
     /// The consumer of `readers` lives through all switches. That of `workers` comes in each stage, and leaves some records.
-    fn add_share_groups(&mut self) -> Outcome {
+    pub(super) fn add_share_groups(&mut self) -> Outcome {
         if self.has_newest_levels {
             self.clients.ask("set-up-dead-letters", self.stage)?;
         }
@@ -195,19 +200,28 @@ impl<'a> Trip<'a> {
     }
 
     /// Works with the running program, ends it with `between`, and starts the next one.
-    fn switch(&mut self, to: Side, between: impl FnOnce(&mut Site, &[usize]) -> Outcome) -> Outcome {
-        let (all, what) = (self.site.all(), format!("switch {} from {:?} to {to:?}", self.stage + 1, self.side));
+    pub(super) fn switch(&mut self, to: Side, between: impl FnOnce(&mut Site, &[usize]) -> Outcome) -> Outcome {
+        let (all, what) = (self.site.all(), format!("from {:?} to {to:?}", self.side));
+        self.change(&what, |trip| {
+            trip.check_producer_ids()?;
+            between(trip.site, &all)?;
+            if trip.side == Kafka {
+                trip.clients.after_kafka_has_stopped()?;
+            }
+            trip.side = to;
+            trip.site.start(to, &all)
+        })
+    }
+
+    /// Works, and then runs `step` with open transactions. Clients must see the same cluster afterwards.
+    pub(super) fn change(&mut self, what: &str, step: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+        let what = format!("switch {} {what}", self.stage + 1);
         self.work().map_err(|error| format!("before {what}: {error}"))?;
 
         let steps = || {
             self.clients.open_transactions(self.stage)?;
             let before = self.describe()?;
-            between(self.site, &all)?;
-            if self.side == Kafka {
-                self.clients.after_kafka_has_stopped()?;
-            }
-            self.site.start(to, &all)?;
-            self.side = to;
+            step(self)?;
 
             let after = self.describe()?;
             let (lost, new): (Vec<_>, Vec<_>) =
@@ -237,8 +251,11 @@ impl<'a> Trip<'a> {
             }
         }
         self.clients.until_progress()?;
-        self.site.until_whole(&[])?;
+        self.site.until_whole(&[])
+    }
 
+    /// No broker gives out an id from before the last switch.
+    fn check_producer_ids(&mut self) -> Outcome {
         let ids = self.site.running_brokers().into_iter().map(|id| until(|| new_producer_id(self.site, id)));
         let ids = ids.collect::<Outcome<Vec<_>>>()?;
         let are_new = ids.iter().all(|id| *id > self.highest_producer_id);
@@ -271,14 +288,14 @@ impl<'a> Trip<'a> {
                 |line: &String| if line.starts_with("user") { line.replace("%40", "@") } else { line.clone() };
             lines = lines.iter().filter(|line| !line.starts_with("feature")).map(decoded).collect();
         }
-        if self.side == Milena {
+        if self.site.all().into_iter().any(|id| self.site.side(id) == Some(Milena)) {
             lines.retain(|line| !line.starts_with(OWN_FEATURE));
         }
         Ok(lines)
     }
 
-    fn finish(mut self) -> Outcome {
-        self.work().map_err(|error| format!("in the last stage: {error}"))?;
+    pub(super) fn finish(mut self) -> Outcome {
+        self.work().and_then(|()| self.check_producer_ids()).map_err(|error| format!("in the last stage: {error}"))?;
         self.clients.finish()?;
         if self.side == Milena { self.site.stop(&self.site.all()) } else { Ok(()) }
     }

@@ -111,6 +111,16 @@ pub(crate) const PARTS: &[Part] = &[
         steps: &[Run(&["compat moving --all", "compat zookeeper"])],
     },
     Part {
+        name: "joining",
+        when: When::Changed,
+        tools: &[Librdkafka, Kafka, Kafka3],
+        input: TestBuild,
+        covers: "protocol broker/logic/adoption broker/logic/partition-core broker/logic/coordinator broker/node controller \
+                 compat-tests/src/moving compat-tests/src/guides compat-tests/java docs/guides/joining-kafka.md",
+        minutes: 35,
+        steps: &[Run(&["compat joining"]), Run(&["compat guides --only joining-kafka"])],
+    },
+    Part {
         name: "upgrades",
         when: When::Changed,
         tools: &[Librdkafka, Kafka],

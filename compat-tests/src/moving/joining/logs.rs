@@ -1,0 +1,125 @@
+//! A Kafka and a Milena keep the same log through divergence, deleted records and a lost log.
+
+use std::{fs, thread, time::Duration};
+
+use super::{KAFKA, MILENA, balance, begin, replicas, tool, tool_at, until_partition};
+use crate::{
+    Outcome,
+    moving::{
+        clients::{create_topic, values},
+        site::{Side::Milena, Site},
+    },
+    zookeeper::setup::{require, until},
+};
+
+/// Longer than `replica.fetch.wait.max.ms`: the last fetch of a frozen follower is answered by then.
+const LAST_FETCH: Duration = Duration::from_millis(1_500);
+
+fn write(site: &Site, id: usize, topic: &str, acks: &str, lines: &str) -> Outcome {
+    let line = format!("console-producer --topic {topic} --request-required-acks {acks}");
+    let line = format!("{line} --command-property enable.idempotence=false --sync");
+    tool_at(site, &site.node(id).bootstrap(), &line, lines).map(drop)
+}
+
+fn until_values(site: &Site, topic: &str, expected: &[&str]) -> Outcome {
+    until(|| {
+        let found = values(&site.bootstrap(), topic)?;
+        require(found == expected, &format!("{expected:?} in {topic}, not {found:?}"))
+    })
+}
+
+fn until_leads(site: &Site, id: usize, topic: &str) -> Outcome {
+    until_partition(site, (id, topic), &format!("is led by {id}"), |it| it.leader_id.0 == id as i32)
+}
+
+/// Each program follows the other.
+pub(super) fn follow_each_other(site: &mut Site) -> Outcome {
+    let said = begin(site)?;
+    for part in ["Brokers that run Apache Kafka: [2]", "Off while joined", "Nothing was changed"] {
+        require(said.contains(part) && !said.contains("not compared"), &format!("{part:?} in the dry run: {said}"))?;
+    }
+
+    for (leader, follower) in [(KAFKA, MILENA), (MILENA, KAFKA)] {
+        let [synced, deleted, diverged] = ["synced", "deleted", "diverged"].map(|name| format!("{name}-of-{leader}"));
+        let (side, pair) = (site.side(follower).ok_or("not running")?, format!("{leader}:{follower}"));
+        create_topic(site, &synced, &format!("--replica-assignment {pair},{pair} --config flush.messages=1"))?;
+        create_topic(site, &deleted, &format!("--replica-assignment {pair}"))?;
+        create_topic(site, &diverged, &format!("--replica-assignment {follower}:{leader}"))?;
+        write(site, leader, &synced, "-1", &"line\n".repeat(200))?;
+        for topic in [&deleted, &diverged] {
+            write(site, leader, topic, "-1", "first\n")?;
+        }
+
+        // The follower-to-be leads `diverged`, and dies with records that only it has.
+        site.node(leader).freeze()?;
+        thread::sleep(LAST_FETCH);
+        write(site, follower, &diverged, "1", "lost\nlost\n")?;
+        site.kill(&[follower])?;
+        site.node(leader).thaw()?;
+        until_leads(site, leader, &diverged)?;
+        write(site, leader, &diverged, "-1", "second\n")?;
+
+        // Meanwhile the log start of `deleted` passes its end.
+        write(site, leader, &deleted, "-1", "a\nb\nc\nkept\n")?;
+        let file = site.node(leader).scratch_dir().join("offsets.json");
+        fs::write(
+            &file,
+            format!(r#"{{"version":1,"partitions":[{{"topic":"{deleted}","partition":0,"offset":4}}]}}"#),
+        )?;
+        tool(site, &format!("delete-records --offset-json-file {}", file.display()))?;
+
+        site.start(side, &[follower])?;
+        replicas::until_equal(site)?;
+        site.stop(&[leader])?;
+        until_values(site, &diverged, &["first", "second"])?;
+        until_values(site, &deleted, &["kept"])?;
+        until_values(site, &synced, &["line"; 200])?;
+        site.start(if side == Milena { super::Kafka } else { Milena }, &[leader])?;
+        balance(site)?;
+    }
+    site.require_no_errors(MILENA)
+}
+
+/// The last in-sync replica returns without its logs. It must not lead, which would erase the other replica.
+pub(super) fn lost_log(site: &mut Site) -> Outcome {
+    begin(site)?;
+    let topics = ["rescued", "given-up"];
+    for topic in topics {
+        create_topic(site, topic, &format!("--replica-assignment {MILENA}:{KAFKA}"))?;
+        write(site, MILENA, topic, "-1", "first\n")?;
+    }
+    site.stop(&[KAFKA])?;
+    site.stop(&[MILENA])?;
+    for topic in topics {
+        fs::remove_dir_all(site.node(MILENA).data_dir().join(format!("{topic}-0")))?;
+    }
+
+    let said = site.said_beside(MILENA, "release --dry-run", 1)?;
+    require(said.contains("Kafka could elect an empty log"), &said)?;
+    site.launch(Milena, &[MILENA])?;
+    site.launch(super::Kafka, &[KAFKA])?;
+    let consent = until(|| {
+        let said = site.said(MILENA);
+        let command = said.split_once("kafka-configs.sh --bootstrap-server HOST:PORT ").ok_or("no warning")?.1;
+        Ok(command.split(" (").next().unwrap_or_default().to_owned())
+    })?;
+    site.node_mut(KAFKA).until_it_answers()?;
+    for topic in topics {
+        until_partition(site, (KAFKA, topic), "has no leader", |it| {
+            it.leader_id.0 < 0 && it.offline_replicas.len() == 1
+        })?;
+    }
+
+    until(|| tool(site, "leader-election --election-type unclean --topic rescued --partition 0"))?;
+    until_partition(site, (MILENA, "rescued"), "is whole", |it| {
+        it.isr_nodes.len() == 2 && it.offline_replicas.is_empty()
+    })?;
+    tool(site, &format!("configs {consent}"))?;
+    until_leads(site, MILENA, "given-up")?;
+
+    balance(site)?;
+    write(site, MILENA, "given-up", "-1", "new\n")?;
+    until_values(site, "rescued", &["first"])?;
+    until_values(site, "given-up", &["new"])?;
+    replicas::until_equal(site)
+}
