@@ -17,7 +17,7 @@ use crate::record::Record;
 use crate::topic_config;
 
 use super::answer::ApiError;
-use super::config_change::{check, check_shape, decide_each, records};
+use super::config_change::{check, check_resource_shape, decide_each, records};
 use super::{Context, Decision, Response};
 
 const SET: i8 = 0;
@@ -50,7 +50,8 @@ fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_twice: bool) -
         .iter()
         .map(|config| (config.name.as_str(), config.config_operation != DELETE && config.value.is_none()))
         .collect();
-    let resource = check_shape(wanted.resource_type, &wanted.resource_name, is_twice, &keys)?;
+    let resource = check_resource_shape(wanted.resource_type, &wanted.resource_name, is_twice, &keys)
+        .map_err(ApiError::invalid_request)?;
     let present = context.image.configs.get(&resource);
     let mut changes = BTreeMap::new();
     for config in &wanted.configs {

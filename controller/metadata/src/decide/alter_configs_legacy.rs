@@ -13,7 +13,7 @@ use crate::image::ConfigResourceType;
 use crate::record::Record;
 
 use super::answer::ApiError;
-use super::config_change::{MIN_INSYNC_REPLICAS, check, check_shape, decide_each, records};
+use super::config_change::{MIN_INSYNC_REPLICAS, check, check_resource_shape, decide_each, records};
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AlterConfigsRequest) -> Decision {
@@ -37,7 +37,8 @@ pub(super) fn decide(context: &Context<'_>, request: &AlterConfigsRequest) -> De
 
 fn alter(context: &Context<'_>, wanted: &AlterConfigsResource, is_twice: bool) -> Result<Vec<Record>, ApiError> {
     let keys: Vec<_> = wanted.configs.iter().map(|config| (config.name.as_str(), config.value.is_none())).collect();
-    let resource = check_shape(wanted.resource_type, &wanted.resource_name, is_twice, &keys)?;
+    let resource = check_resource_shape(wanted.resource_type, &wanted.resource_name, is_twice, &keys)
+        .map_err(ApiError::invalid_request)?;
     let mut changes: BTreeMap<Arc<str>, Option<Arc<str>>> =
         context.image.configs.get(&resource).keys().map(|key| (Arc::clone(key), None)).collect();
     // Eligible leader replicas need this default of the cluster, of which an application of Kafka 3 does not know.

@@ -36,7 +36,7 @@ pub(super) fn decide_each<'a, R>(
     key: impl Fn(&'a R) -> (i8, &'a str),
     alter: impl Fn(&'a R, bool) -> Result<Vec<Record>, ApiError>,
 ) -> (Vec<Record>, Vec<Option<ApiError>>) {
-    let twice = twice(resources.iter().map(&key));
+    let twice = repeated_resources(resources.iter().map(&key));
     let mut decided = Vec::new();
     let mut refusals = Vec::with_capacity(resources.len());
     for resource in resources {
@@ -56,33 +56,35 @@ pub(super) fn decide_each<'a, R>(
 }
 
 /// Resources that come more than once.
-fn twice<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> BTreeSet<(i8, &'a str)> {
+pub fn repeated_resources<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> BTreeSet<(i8, &'a str)> {
     let mut seen = BTreeSet::new();
     resources.filter(|resource| !seen.insert(*resource)).collect()
 }
 
 /// The checks before anything is looked up. `keys` are (name, whether its value is a null that is not allowed).
-pub(super) fn check_shape(
+///
+/// # Errors
+/// The message of INVALID_REQUEST.
+pub fn check_resource_shape(
     resource_type: i8,
     resource_name: &str,
     is_twice: bool,
     keys: &[(&str, bool)],
-) -> Result<ConfigResource, ApiError> {
-    let refuse = |message: String| Err(ApiError::new(ResponseError::InvalidRequest, message));
+) -> Result<ConfigResource, String> {
     if is_twice {
-        return refuse("Each resource must appear at most once.".to_owned());
+        return Err("Each resource must appear at most once.".to_owned());
     }
     let mut seen = BTreeSet::new();
     if !keys.iter().all(|(name, _)| seen.insert(*name)) {
-        return refuse("Error due to duplicate config keys".to_owned());
+        return Err("Error due to duplicate config keys".to_owned());
     }
     let nulls: Vec<_> = keys.iter().filter(|(_, is_null)| *is_null).map(|(name, _)| *name).collect();
     if !nulls.is_empty() {
-        return refuse(format!("Null value not supported for : {}", nulls.join(", ")));
+        return Err(format!("Null value not supported for : {}", nulls.join(", ")));
     }
     match ConfigResourceType::from_id(resource_type) {
         Some(resource_type) => Ok(ConfigResource { resource_type, name: resource_name.into() }),
-        None => refuse(format!("Unknown resource type {resource_type}")),
+        None => Err(format!("Unknown resource type {resource_type}")),
     }
 }
 

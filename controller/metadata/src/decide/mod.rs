@@ -74,6 +74,7 @@ pub use alter_partition::LOG_EPOCH;
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
 pub use bootstrap::{bootstrap_records, common_levels, formatted_records};
 pub use change_tier::{ChangeTier, TierChange};
+pub use config_change::{check_resource_shape, repeated_resources};
 pub use log_reports::LogReports;
 pub use mutation_quota::MutationQuotas;
 pub use register_broker::replaces_incarnation;

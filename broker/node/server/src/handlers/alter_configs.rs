@@ -10,7 +10,7 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use milena_config::{InvalidAlteration, validate_broker_replace};
 
 use super::context::{Context, EndpointType};
-use super::support::config_resources::{BROKER, OnConfigs, TOPIC, altered_broker, in_order};
+use super::support::config_resources::{BROKER, OnConfigs, Shapes, TOPIC, altered_broker, in_order};
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::timeouts::ADMIN_TIMEOUT;
 use super::support::wire::text;
@@ -28,8 +28,8 @@ pub(super) async fn handle(
     let permissions = OnConfigs { topic, group, cluster };
     let order: Vec<Key> = request.resources.iter().map(key).collect();
     let mut rows: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
-    let mut forwarded = request.clone();
-    forwarded.resources.retain(|resource| match validate(context, resource, permissions) {
+    let (shapes, mut forwarded) = (Shapes::of(&order), request.clone());
+    forwarded.resources.retain(|resource| match validate(context, resource, permissions, &shapes) {
         Ok(()) => true,
         Err((error, message)) => {
             // Kafka's brokers deny a change of their configs without a message.
@@ -72,8 +72,12 @@ fn validate(
     context: &Context<'_>,
     resource: &AlterConfigsResource,
     permissions: OnConfigs,
+    shapes: &Shapes<'_>,
 ) -> Result<(), (ResponseError, String)> {
     permissions.check(context, resource.resource_type, &resource.resource_name)?;
+    let keys: Vec<_> = resource.configs.iter().map(|config| (config.name.as_str(), config.value.is_none())).collect();
+    shapes.check(resource.resource_type, &resource.resource_name, &keys)?;
+
     if resource.resource_type == TOPIC && context.node.protects_topic(&resource.resource_name) {
         // A key that the request leaves out is removed.
         let policy = resource.configs.iter().find(|config| config.name.as_str() == POLICY);
@@ -85,12 +89,8 @@ fn validate(
         return Ok(());
     }
     let scope = altered_broker(context, &resource.resource_name)?;
-    let mut entries = Vec::with_capacity(resource.configs.len());
-    for config in &resource.configs {
-        // A null value is the controller's to refuse.
-        let Some(value) = &config.value else { return Ok(()) };
-        entries.push((config.name.as_str(), value.as_str()));
-    }
+    let entries: Vec<_> =
+        resource.configs.iter().map(|it| (it.name.as_str(), it.value.as_deref().unwrap_or_default())).collect();
     let image = context.node.image();
     validate_broker_replace(&context.node.config, &image, scope, &entries).map_err(|error| match error {
         InvalidAlteration::InvalidRequest(message) => (ResponseError::InvalidRequest, message),

@@ -12,7 +12,9 @@ use kafka_protocol::protocol::StrBytes;
 use milena_config::{AlterOperation, Alteration, InvalidAlteration, validate_broker_alter};
 
 use super::context::{Context, EndpointType};
-use super::support::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, TOPIC, altered_broker, in_order, this_node};
+use super::support::config_resources::{
+    BROKER, BROKER_LOGGER, OnConfigs, Shapes, TOPIC, altered_broker, in_order, this_node,
+};
 use super::support::errors::INVALID_REQUEST;
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::timeouts::ADMIN_TIMEOUT;
@@ -21,6 +23,9 @@ use crate::registry_topic::{POLICY, PROTECTED, REFUSED, is_compact};
 
 type Key = (i8, String);
 type Refusal = (ResponseError, String);
+
+/// `AlterConfigOp.OpType.DELETE`
+const DELETE: i8 = 1;
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -32,12 +37,16 @@ pub(super) async fn handle(
 ) -> IncrementalAlterConfigsResponse {
     let is_on_controller = context.connection.endpoint_type == EndpointType::Controller;
     let loggers = if is_on_controller { cluster_action } else { cluster };
+    let order: Vec<Key> = request.resources.iter().map(key).collect();
+    let shapes = Shapes::of(&order);
     let check = |resource: &AlterConfigsResource| {
         let cluster = if resource.resource_type == BROKER_LOGGER { loggers } else { cluster };
         OnConfigs { topic, group, cluster }.check(context, resource.resource_type, &resource.resource_name)?;
+        let keys =
+            resource.configs.iter().map(|it| (it.name.as_str(), it.value.is_none() && it.config_operation != DELETE));
+        shapes.check(resource.resource_type, &resource.resource_name, &keys.collect::<Vec<_>>())?;
         preprocess(context, resource, request.validate_only)
     };
-    let order: Vec<Key> = request.resources.iter().map(key).collect();
     let mut rows: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
     let mut forwarded = request.clone();
     forwarded.resources.retain(|resource| match check(resource) {
@@ -113,7 +122,7 @@ fn preprocess(context: &Context<'_>, resource: &AlterConfigsResource, validate_o
 
 fn validate_broker(context: &Context<'_>, resource: &AlterConfigsResource) -> Result<(), Refusal> {
     let scope = altered_broker(context, &resource.resource_name)?;
-    // Unknown operations, null values and repeated keys are the controller's to refuse.
+    // Unknown operations are the controller's to refuse.
     let Some(alterations) = alterations(resource) else { return Ok(()) };
     let image = context.node.image();
     validate_broker_alter(&context.node.config, &image, scope, &alterations).map_err(refusal)
@@ -131,18 +140,12 @@ fn alterations(resource: &AlterConfigsResource) -> Option<Vec<Alteration<'_>>> {
     for config in &resource.configs {
         let operation = match config.config_operation {
             0 => AlterOperation::Set,
-            1 => AlterOperation::Delete,
+            DELETE => AlterOperation::Delete,
             2 => AlterOperation::Append,
             3 => AlterOperation::Subtract,
             _ => return None,
         };
         let value = config.value.as_ref().map(StrBytes::as_str);
-        if value.is_none() && operation != AlterOperation::Delete {
-            return None;
-        }
-        if alterations.iter().any(|known| known.name == config.name.as_str()) {
-            return None;
-        }
         alterations.push(Alteration { name: config.name.as_str(), operation, value });
     }
     Some(alterations)

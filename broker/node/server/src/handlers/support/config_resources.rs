@@ -1,9 +1,10 @@
 //! The resources of requests that describe or change configurations.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kafka_protocol::ResponseError;
 use milena_config::BrokerScope;
+use milena_metadata::decide::{check_resource_shape, repeated_resources};
 
 use super::errors::denial_message;
 use super::permission::{OnCluster, OnGroup, OnTopic};
@@ -41,6 +42,26 @@ impl OnConfigs {
             _ => self.cluster.check(context),
         };
         allowed.map_err(|error| (error, denial_message(error).to_owned()))
+    }
+}
+
+/// The checks for repeated resources, repeated keys and null values. Kafka's controller leaves them to the broker.
+pub(crate) struct Shapes<'a>(BTreeSet<(i8, &'a str)>);
+
+impl<'a> Shapes<'a> {
+    pub(crate) fn of(resources: &'a [(i8, String)]) -> Self {
+        Self(repeated_resources(resources.iter().map(|(resource_type, name)| (*resource_type, name.as_str()))))
+    }
+
+    /// `keys` are (name, whether its value is a null that is not allowed).
+    pub(crate) fn check(
+        &self,
+        resource_type: i8,
+        name: &str,
+        keys: &[(&str, bool)],
+    ) -> Result<(), (ResponseError, String)> {
+        let checked = check_resource_shape(resource_type, name, self.0.contains(&(resource_type, name)), keys);
+        checked.map(drop).map_err(|message| (ResponseError::InvalidRequest, message))
     }
 }
 
