@@ -44,7 +44,7 @@ pub fn check_withheld(image: &MetadataImage, node_id: i32) -> Findings {
     withheld.refuse(
         &mut findings,
         "These replicas have failed or lost records, and could be elected afterwards",
-        "Run Milena with adoption.join=true until the replicas are in sync, and then shut it down cleanly",
+        "Run Milena with adoption.join=true until the replicas are in sync or reassigned, and then shut it down cleanly",
     );
     findings
 }

@@ -249,12 +249,15 @@ impl Replicas {
         for topic in delta.topics.deleted.values() {
             self.delete(&image, topic, now).await;
         }
-        let (mut moved_away, mut behind) = (Vec::new(), Vec::new());
+        let (accepted, mut moved_away, mut behind) = (self.accepted_now(delta, &image), Vec::new(), Vec::new());
+        if !accepted.is_empty() {
+            Box::pin(self.give_up_holes(&accepted)).await;
+        }
         crate::env::blocking(|| {
             let created =
                 delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
             let changed = delta.topics.changed.values().map(|it| (&it.after, it.partitions.iter().copied().collect()));
-            for (topic, indexes) in created.chain(changed).chain(self.accepted_now(delta, &image)) {
+            for (topic, indexes) in created.chain(changed).chain(accepted) {
                 let indexes: Vec<i32> = indexes;
                 moved_away.extend(self.follow(&image, topic, &indexes, &mut behind, now));
             }

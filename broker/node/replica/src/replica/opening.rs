@@ -292,13 +292,18 @@ impl Replicas {
             known.integrity.corrupt.keys().try_for_each(|base_offset| log.note_vanished(*base_offset))?;
         }
 
-        let can_be_repaired = image.features.checks_replicas();
+        // A joined broker keeps the evidence, and withholds the replica until the operator has replaced it.
+        let can_be_repaired = image.features.checks_replicas() || (image.is_joined && registration.replicas.len() > 1);
         if !can_be_repaired && let Some(first) = reader.lost_from() {
+            let reason = if image.is_joined {
+                "There is no other replica"
+            } else {
+                "A repair from other replicas needs milena.version 5 or higher, but this cluster has a lower version"
+            };
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. A repair \
-                 from other replicas needs milena.version 5 or higher, but this cluster has a lower version (see \
-                 docs/recovery.md)",
+                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. {reason} \
+                 (see docs/recovery.md)",
                 log.topic_partition(), reader.log_start_offset() - 1
             );
             log.give_up_below(Offset::MAX)?;

@@ -1,27 +1,34 @@
 //! Keeps Kafka's controller from electing a replica of a joined broker that is known to lack records.
 //!
 //! That controller reads no reports about logs, and would elect such a replica if it was the last leader, or is still eligible. But
-//! it never elects a replica in the log dir `LOST`. So the replica stays there until other replicas are in sync, or until the
-//! operator accepts the loss.
+//! it never elects a replica in the log dir `LOST`. So a replica that lacks its newest records stays there until other replicas
+//! are in sync. One with a hole, which no fetch fills, stays there for as long as it has the hole. The operator may accept both losses.
 
 use std::sync::Arc;
 
 use milena_integrity::Integrity;
 use milena_metadata::{LOST_DIRECTORY, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
-use milena_protocol::TopicPartition;
+use milena_protocol::{Offset, TopicPartition};
+use milena_storage::Log;
 
 use super::Replicas;
 use super::missing::Others;
+use super::partition::Partition;
 use crate::store_access::Place;
 
 /// The dynamic broker config with which the operator accepts the losses. Its value is the broker's epoch, so a restart ends the consent.
 pub(crate) const ACCEPT_LOSSES: &str = "adoption.accept.losses";
 
 /// Whether the replica of `broker` must not be elected. Pure.
-fn must_not_lead(integrity: &Integrity, partition: &PartitionRegistration, broker: i32) -> bool {
+fn must_not_lead(integrity: &Integrity, partition: &PartitionRegistration, broker: i32, is_accepted: bool) -> bool {
     // After a restart, only the log dir in the metadata shows that an earlier start has found a loss.
     let was_withheld = integrity.stale.is_some() && partition.directory(broker) == Some(LOST_DIRECTORY);
-    (integrity.loss().is_some() || was_withheld) && Others::of(partition, broker) == Others::Undecided
+    let is_short = (integrity.loss().is_some() || was_withheld) && !is_accepted;
+    match Others::of(partition, broker) {
+        Others::None => false,
+        Others::InSync => integrity.needs_repair(),
+        Others::Undecided => integrity.needs_repair() || is_short,
+    }
 }
 
 impl Replicas {
@@ -33,12 +40,11 @@ impl Replicas {
 
     /// Whether this broker keeps its replica in the log dir `LOST`. It cannot serve a topic that Kafka tiers, either.
     pub(super) fn withholds(&self, image: &MetadataImage, topic: &TopicImage, index: i32) -> bool {
-        let is_short = |partition: &Arc<PartitionRegistration>| {
-            self.host.integrity.of((topic.id, index), |it| must_not_lead(it, partition, self.host.id))
+        let lacks_records = |partition: &Arc<PartitionRegistration>| {
+            let is_accepted = self.accepts_losses(image);
+            self.host.integrity.of((topic.id, index), |it| must_not_lead(it, partition, self.host.id, is_accepted))
         };
-        image.is_joined
-            && (image.is_tiered(&topic.name)
-                || (topic.partitions.get(&index).is_some_and(is_short) && !self.accepts_losses(image)))
+        image.is_joined && (image.is_tiered(&topic.name) || topic.partitions.get(&index).is_some_and(lacks_records))
     }
 
     /// The replicas with a loss, if this change has brought the operator's consent.
@@ -50,14 +56,36 @@ impl Replicas {
         if delta.configs.is_empty() || !self.accepts_losses(image) || self.accepts_losses(&self.image()) {
             return Vec::new();
         }
-        let found = self.stale_replicas().into_iter();
+        let found = self.doubted_replicas().into_iter();
         found.filter_map(|(topic_id, index)| Some((image.topics.by_id(topic_id)?, vec![index]))).collect()
+    }
+
+    /// Gives up the holes of those `accepted` replicas whose partitions have no leader.
+    pub(super) async fn give_up_holes(&self, accepted: &[(&Arc<TopicImage>, Vec<i32>)]) {
+        let mut partitions = Vec::new();
+        for (topic, indexes) in accepted {
+            let leaderless =
+                indexes.iter().filter(|index| topic.partitions.get(*index).is_some_and(|it| !it.has_leader()));
+            partitions.extend(leaderless.filter_map(|index| self.get(topic.id, *index).ok()));
+        }
+
+        let give_up = |partition: Arc<Partition>| {
+            let host = Arc::clone(&self.host);
+            async move {
+                let give_up = |log: &mut Log| log.give_up_below(Offset::MAX).and_then(|()| log.give_up_vanished());
+                // After a failure of the disk, the replica stays withheld.
+                if partition.with_log(give_up).await.is_ok() {
+                    host.change_findings(partition.place(), |it| it.integrity.corrupt.clear());
+                }
+            }
+        };
+        self.unless_stuck(partitions, give_up).await;
     }
 
     /// The partitions without a leader whose replica on this broker lacks records.
     pub(crate) fn withheld_without_leader(&self) -> Vec<TopicPartition> {
         let image = self.image();
-        let waiting = self.stale_replicas().into_iter().filter_map(|(topic_id, index)| {
+        let waiting = self.doubted_replicas().into_iter().filter_map(|(topic_id, index)| {
             let topic = image.topics.by_id(topic_id)?;
             let partition = topic.partitions.get(&index).filter(|it| !it.has_leader())?;
             let is_offline = image.brokers.is_replica_offline(partition, self.host.id);
@@ -66,8 +94,64 @@ impl Replicas {
         waiting.collect()
     }
 
-    fn stale_replicas(&self) -> Vec<Place> {
+    fn doubted_replicas(&self) -> Vec<Place> {
         let findings = self.host.integrity.all().into_iter();
-        findings.filter(|(_, it)| it.integrity.stale.is_some()).map(|(place, _)| place).collect()
+        findings
+            .filter(|(_, it)| it.integrity.stale.is_some() || it.integrity.needs_repair())
+            .map(|(place, _)| place)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_integrity::Stale;
+    use milena_metadata::record::PartitionRecord;
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Whether broker 1 withholds its replica without the operator's consent, and with it.
+    fn withheld(integrity: &Integrity, replicas: &[i32], isr: &[i32], directory: Uuid) -> [bool; 2] {
+        let partition = PartitionRegistration::from(&PartitionRecord {
+            partition_id: 0,
+            topic_id: Uuid::max(),
+            replicas: replicas.to_vec(),
+            isr: isr.to_vec(),
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            leader: -1,
+            leader_recovery_state: 0,
+            leader_epoch: 0,
+            partition_epoch: 0,
+            directories: vec![directory; replicas.len()],
+            eligible_leader_replicas: None,
+            last_known_elr: None,
+            partial_election_epoch: -1,
+            integrity: milena_metadata::integrity::PartitionIntegrity::default(),
+        });
+        [false, true].map(|is_accepted| must_not_lead(integrity, &partition, 1, is_accepted))
+    }
+
+    #[test]
+    fn a_short_log_is_withheld_until_others_are_in_sync_also_after_a_restart() {
+        let [short, restarted] =
+            [Stale::LostLog, Stale::Unconfirmed].map(|it| Integrity { stale: Some(it), ..Integrity::default() });
+        for isr in [&[][..], &[1]] {
+            assert_eq!(withheld(&short, &[1, 2], isr, Uuid::max()), [true, false]);
+            assert_eq!(withheld(&restarted, &[1, 2], isr, LOST_DIRECTORY), [true, false]);
+            assert_eq!(withheld(&restarted, &[1, 2], isr, Uuid::max()), [false; 2], "a torn write is no known loss");
+        }
+        assert_eq!(withheld(&short, &[1, 2], &[2], LOST_DIRECTORY), [false; 2]);
+        assert_eq!(withheld(&short, &[1], &[1], LOST_DIRECTORY), [false; 2]);
+    }
+
+    /// As a leader, it would make its followers delete the records that it lacks.
+    #[test]
+    fn a_log_with_a_hole_is_withheld_even_in_sync() {
+        let headless = Integrity { lost_head: 0..10, ..Integrity::default() };
+        assert_eq!(withheld(&headless, &[1, 2], &[1, 2], Uuid::max()), [true; 2]);
+        assert_eq!(withheld(&headless, &[1, 2], &[2], Uuid::max()), [true; 2]);
+        assert_eq!(withheld(&headless, &[1], &[1], Uuid::max()), [false; 2]);
     }
 }

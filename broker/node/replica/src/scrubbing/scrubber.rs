@@ -82,6 +82,20 @@ impl Scrubber {
         self.node.image().features.checks_replicas()
     }
 
+    /// What an operator is told who asks for a check or a repair.
+    pub(super) fn require_enabled(&self) -> Result<(), String> {
+        if self.is_enabled() {
+            Ok(())
+        } else if self.node.image().is_joined {
+            Err("Replicas cannot be compared or repaired under Apache Kafka's controllers. See docs/joining.md"
+                .to_owned())
+        } else {
+            Err("The comparison of replicas needs milena.version 5. Raise it with: milena features upgrade --feature \
+                 milena.version=5"
+                .to_owned())
+        }
+    }
+
     /// Asks another broker. It ends when this one stops. Cancel-safe.
     pub(super) async fn ask_other(&self, broker: i32, (topic_id, partition): Place, ask: Ask) -> Reply {
         let body = serde_json::to_vec(&Request { topic: topic_id.as_u64_pair(), partition, ask });

@@ -65,10 +65,10 @@ impl Scrubber {
 
     async fn answer(self: &Arc<Self>, place: Place, ask: Ask) -> Reply {
         let (holds, done) = (&self.host().holds, || Answer::Done(Vec::new()));
+        if matches!(ask, Ask::Piece(_) | Ask::Note(_) | Ask::Job(..)) {
+            self.require_enabled()?;
+        }
         match ask {
-            Ask::Piece(_) | Ask::Note(_) | Ask::Job(..) if !self.is_enabled() => {
-                Err("checking and repairing replicas needs milena.version 5 or higher".to_owned())
-            }
             Ask::Status => self.status(place).await.map(Answer::Status),
             Ask::Piece(wanted) => self.piece(place, wanted).await.map(Answer::Piece),
             Ask::Note(record) => {

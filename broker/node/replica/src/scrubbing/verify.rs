@@ -56,11 +56,7 @@ impl Scrubber {
         self: &Arc<Self>,
         request: &Request,
     ) -> Result<Option<Verification>, (ResponseError, String)> {
-        if !self.is_enabled() {
-            let message = "The comparison of replicas needs milena.version 5. Raise it with: milena features upgrade \
-                 --feature milena.version=5";
-            return Err((ResponseError::UnsupportedVersion, message.to_owned()));
-        }
+        self.require_enabled().map_err(|message| (ResponseError::UnsupportedVersion, message))?;
         let topic_id = self.node.image().topics.by_name(&request.topic).map(|topic| topic.id);
         let partition = topic_id.and_then(|topic_id| self.node.replicas.get(topic_id, request.partition).ok());
         let (this, prefer) = (Arc::clone(self), request.prefer);
