@@ -60,7 +60,7 @@ use crate::{
     cluster::{Placement, Tools},
     deviations::Deviations,
     recording::Recordings,
-    runner::{Plan, Reference, Sides},
+    runner::{Plan, Reference, Shape, Sides},
     verdict::{Counts, check_names},
 };
 
@@ -91,6 +91,9 @@ enum Task {
         /// Milena as a cluster of three nodes with three replicas, for those scenarios that are not about one node.
         #[arg(long, conflicts_with_all = ["kafka_only", "kafka_twice"])]
         three_nodes: bool,
+        /// Milena as a broker under a controller of Apache Kafka.
+        #[arg(long, conflicts_with_all = ["kafka_only", "kafka_twice", "three_nodes"])]
+        joined: bool,
         /// Milena's command line tools in the place of Kafka's, in the scenarios about tools.
         #[arg(long)]
         own_tools: bool,
@@ -261,6 +264,7 @@ fn run(task: Task) -> Outcome<bool> {
             skip,
             live,
             three_nodes,
+            joined,
             own_tools,
             kafka_only,
             milena_only,
@@ -280,7 +284,12 @@ fn run(task: Task) -> Outcome<bool> {
             let usual_jobs = if matches!(sides, Sides::Recorded | Sides::MilenaOnly) { 4 } else { 1 };
             let shown_differences = if all { usize::MAX } else { 30 };
             let jobs = jobs.unwrap_or(usual_jobs);
-            let plan = Plan { only, skip, sides, three_nodes, own_tools, show, shown_differences, log, jobs };
+            let shape = match (three_nodes, joined) {
+                (true, _) => Shape::ThreeNodes,
+                (_, true) => Shape::Joined,
+                _ => Shape::OneNode,
+            };
+            let plan = Plan { only, skip, sides, shape, own_tools, show, shown_differences, log, jobs };
             let mut scenarios = scenarios::all();
             check_names(plan.skip.as_deref(), scenarios.iter().map(|scenario| scenario.name))?;
             scenarios.retain(|scenario| !three_nodes || scenario.on_three_nodes != Placement::OneNode);
@@ -304,7 +313,7 @@ fn run(task: Task) -> Outcome<bool> {
                 only,
                 skip: None,
                 sides: Sides::Record,
-                three_nodes: false,
+                shape: Shape::OneNode,
                 own_tools: false,
                 show: false,
                 shown_differences: usize::MAX,

@@ -33,8 +33,7 @@ pub(crate) struct Plan {
     /// As `only`, for those that are not wanted.
     pub(crate) skip: Option<String>,
     pub(crate) sides: Sides,
-    /// Milena is a cluster of three nodes.
-    pub(crate) three_nodes: bool,
+    pub(crate) shape: Shape,
     /// Milena's command line tools run in the place of Kafka's.
     pub(crate) own_tools: bool,
     /// Print what was seen.
@@ -45,6 +44,14 @@ pub(crate) struct Plan {
     pub(crate) log: bool,
     /// How many scenarios run side by side, each with brokers of its own.
     pub(crate) jobs: usize,
+}
+
+/// The cluster that stands for Milena.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    OneNode,
+    ThreeNodes,
+    Joined,
 }
 
 /// Which clusters the scenarios run on, and what for. Which Apache Kafka it is, the scenario says.
@@ -104,7 +111,11 @@ pub(crate) fn run(plan: &Plan, tools: &Tools, scenarios: &[Scenario], reference:
 impl Plan {
     /// The Milena that this scenario runs on.
     fn milena(&self, scenario: &Scenario) -> Kind {
-        if self.three_nodes { Kind::ThreeMilenas(scenario.on_three_nodes) } else { Kind::Milena }
+        match self.shape {
+            Shape::OneNode => Kind::Milena,
+            Shape::ThreeNodes => Kind::ThreeMilenas(scenario.on_three_nodes),
+            Shape::Joined => Kind::Joined,
+        }
     }
 
     fn wants(&self, name: &str) -> bool {
@@ -297,8 +308,9 @@ impl Tests<'_> {
     }
 
     fn report(&self, name: &'static str, took: Duration, trouble: &[String]) {
-        let place = match (self.plan.three_nodes, self.plan.own_tools) {
-            (true, _) => "compat on three nodes:",
+        let place = match (self.plan.shape, self.plan.own_tools) {
+            (Shape::ThreeNodes, _) => "compat on three nodes:",
+            (Shape::Joined, _) => "compat on a joined broker:",
             (_, true) => "compat with Milena's tools:",
             _ => "compat",
         };
@@ -321,7 +333,7 @@ impl Tests<'_> {
 
     fn finish(self, scenarios: &[Scenario], all_ran: bool) -> bool {
         let Reference { deviations, recordings } = self.reference;
-        let all_ran = all_ran && !self.plan.three_nodes;
+        let all_ran = all_ran && self.plan.shape == Shape::OneNode;
         // Milena's tools on both sides do not differ from each other.
         if all_ran && (self.plan.sides == Sides::Recorded || self.plan.sides == Sides::Live && !self.plan.own_tools) {
             let unused = deviations.unused(self.plan.own_tools);

@@ -1,6 +1,7 @@
 //! A broker under test: Milena or the real Apache Kafka, started, stopped and killed in the same way.
 
 mod apache;
+mod joined;
 mod milena;
 mod node;
 mod program;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use crate::Outcome;
 
 pub(crate) use apache::{ApacheKafka, write_log4j_file};
+use joined::Joined;
 pub(crate) use milena::Milena;
 pub(crate) use milena_test_nodes::try_free_port as free_port;
 pub(crate) use node::{Node, USUAL_SETTINGS};
@@ -82,6 +84,7 @@ pub(crate) enum Kind {
     Kafka(Release),
     Milena,
     ThreeMilenas(Placement),
+    Joined,
 }
 
 impl Kind {
@@ -97,6 +100,7 @@ impl Kind {
             Self::Kafka(Release::V2_8_2) => "Apache Kafka 2.8.2",
             Self::Milena => "Milena",
             Self::ThreeMilenas(_) => "Milena on three nodes",
+            Self::Joined => "Milena under Kafka's controller",
         }
     }
 
@@ -106,6 +110,7 @@ impl Kind {
             Self::Kafka(release) => Box::new(ApacheKafka::create(tools, release, config)?),
             Self::Milena => Box::new(Milena::create(tools, config)?),
             Self::ThreeMilenas(placement) => Box::new(ThreeMilenas::create(tools, config, placement)?),
+            Self::Joined => Box::new(Joined::create(tools, config)?),
         })
     }
 }

@@ -42,6 +42,16 @@ const NODES_AS_SUPER_USERS: &str = "super.users=User:node\n\
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
+fn has(config: Config, key: &str) -> bool {
+    config.iter().any(|(name, _)| *name == key)
+}
+
+/// Lets a node log in to the controllers, if the scenario has an authorizer and no super users of its own.
+pub(super) fn authenticate_nodes(node: &Node, config: Config) -> Outcome {
+    let is_needed = has(config, "authorizer.class.name") && !has(config, "super.users");
+    if is_needed { node.add_settings(NODES_AS_SUPER_USERS) } else { Ok(()) }
+}
+
 /// A cluster of three Milenas.
 pub(crate) struct ThreeMilenas {
     nodes: Vec<Node>,
@@ -58,11 +68,8 @@ impl ThreeMilenas {
         for (id, node) in (1..).zip(&nodes) {
             let controllers = controllers.join(",");
             node.add_settings(&format!("{SETTINGS}node.id={id}\ncontroller.quorum.bootstrap.servers={controllers}\n"))?;
-            let has = |key: &str| config.iter().any(|(name, _)| *name == key);
-            if has("authorizer.class.name") && !has("super.users") {
-                node.add_settings(NODES_AS_SUPER_USERS)?;
-            }
-            if has(TIER_DIR) {
+            authenticate_nodes(node, config)?;
+            if has(config, TIER_DIR) {
                 node.add_settings(&format!("{TIER_DIR}={}\n", nodes[0].path().join("tier").display()))?;
             }
         }

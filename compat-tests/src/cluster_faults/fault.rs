@@ -71,10 +71,12 @@ pub(crate) enum Fault {
     Alone(NodeId),
     /// The first node hears the second, which does not hear it.
     OneWay(NodeId, NodeId),
+    /// A broker of a joined cluster is stopped or killed, and returns as the other program.
+    Swap(NodeId),
 }
 
 impl Fault {
-    /// Returns one fault of each kind. The order separates similar faults, so that successive seeds differ.
+    /// Returns faults of each kind. The order separates similar faults, so that successive seeds differ.
     pub(crate) fn kinds(random: &mut SmallRng) -> Vec<Self> {
         let one = random.random_range(ids());
         let another = others(one)[random.random_range(0..2)];
@@ -103,6 +105,8 @@ impl Fault {
             Self::WipeOthers(one),
             Self::PowerCut,
             Self::StandStillThenKill(one, another),
+            Self::Swap(one),
+            Self::Swap(another),
         ]
     }
 
@@ -130,9 +134,10 @@ impl Fault {
             Self::Apart(..) | Self::Alone(_) | Self::OneWay(..) | Self::LateAnswer | Self::Bridge => {
                 network.is_cuttable()
             }
-            Self::FullDisk(_) | Self::SlowDisk(_) | Self::FailingDisk(_) | Self::LastReplicaStanding(_) => {
-                nodes.have_disks()
-            }
+            // Kafka ends at a full disk, and notices a failed one only at its next write.
+            Self::FullDisk(id) | Self::FailingDisk(id) => nodes.have_disks() && nodes.kafka_of(id).is_none(),
+            Self::SlowDisk(_) | Self::LastReplicaStanding(_) => nodes.have_disks(),
+            Self::Swap(_) => nodes.is_joined(),
             Self::PowerCut => nodes.survive_power_cuts(),
             _ => true,
         };
@@ -146,6 +151,7 @@ impl Fault {
             || matches!(
                 self,
                 Self::KillAll
+                    | Self::Swap(_)
                     | Self::Wipe(_)
                     | Self::FailingDisk(_)
                     | Self::OldBackup(_)
@@ -217,6 +223,7 @@ impl Fault {
                 nodes.kill(id)?;
                 start_empty(nodes, id)
             }
+            Self::Swap(id) => swap(nodes, id, random),
             Self::OldBackup(id) => old_backup(nodes, id),
             Self::LastReplicaStanding(id) => leaders::last_replica_standing(nodes, id, random),
             Self::FullDisk(id) => {
@@ -294,6 +301,7 @@ impl fmt::Display for Fault {
             Self::FailingDisk(id) => write!(f, "disk of {id} fails"),
             Self::PowerCut => write!(f, "power cut"),
             Self::Apart(one, other) => write!(f, "{one} and {other} apart"),
+            Self::Swap(id) => write!(f, "{id} changes its program"),
             Self::Alone(id) => write!(f, "{id} alone"),
             Self::OneWay(one, other) => write!(f, "{one} unheard by {other}"),
         }
@@ -309,6 +317,12 @@ pub(super) fn a_while(random: &mut SmallRng) -> Duration {
 fn kill(nodes: &mut Nodes<'_>, id: NodeId, away: Duration) -> Outcome {
     nodes.kill(id)?;
     thread::sleep(away);
+    nodes.start_together(&[id])
+}
+
+fn swap(nodes: &mut Nodes<'_>, id: NodeId, random: &mut SmallRng) -> Outcome {
+    if random.random() { nodes.stop(id) } else { nodes.kill(id) }?;
+    nodes.swap_program(id)?;
     nodes.start_together(&[id])
 }
 

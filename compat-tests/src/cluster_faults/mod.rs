@@ -28,7 +28,7 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::{
     Outcome,
-    cluster::{Program, Tools},
+    cluster::{Program, Release, Tools},
     crash_groups,
     faults::loop_disk,
     logged_errors::LoggedErrors,
@@ -39,7 +39,7 @@ use crate::{
         judge, keep_if_failed,
         large::{self, Large},
         network::Network,
-        nodes::{NODES, Nodes, SYNCED, ids},
+        nodes::{JOINED_NODES, NODES, Nodes, SYNCED, ids, others},
         results,
     },
     verdict::{Counts, needs, needs_namespaces},
@@ -78,6 +78,9 @@ pub(crate) struct Options {
     /// A disk or the store damages something before each fault, and the cluster must heal by itself.
     #[arg(long, conflicts_with = "tables")]
     damage: bool,
+    /// Under Kafka's controllers, with one or two Kafka brokers.
+    #[arg(long, conflicts_with_all = ["tables", "tiered", "damage"])]
+    joined: bool,
     /// At most so many faults in a round, instead of two or three.
     #[arg(long, default_value_t = FAULTS.end)]
     faults: usize,
@@ -92,7 +95,12 @@ pub(crate) struct Options {
 impl Options {
     /// Beside damage, a fault must leave the other copies alone, and must not need all replicas.
     fn allows(&self, fault: Fault) -> bool {
-        !self.damage || fault.errors().is_empty() && fault.voters().is_none()
+        match fault {
+            Fault::Swap(_) => self.joined,
+            // These test Milena's controllers.
+            _ if self.joined => fault.voters().is_none() && !matches!(fault, Fault::OldBackup(_)),
+            _ => !self.damage || fault.errors().is_empty() && fault.voters().is_none(),
+        }
     }
 }
 
@@ -130,6 +138,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         round.arg(std::env::current_exe()?).args(["cluster-faults", "--round", &progress.next_seed.to_string()]);
         round.args(may_be_apart.then_some("--apart")).args(options.groups.then_some("--groups"));
         round.args(options.tiered.then_some("--tiered")).args(options.damage.then_some("--damage"));
+        round.args(options.joined.then_some("--joined"));
         round.args(options.tables.then_some("--tables")).args(["--faults", &options.faults.to_string()]);
         let ended = round.env("TMPDIR", scratch.path()).status()?;
         progress.note(ended.success())?;
@@ -159,7 +168,7 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let mut kinds = Fault::kinds(&mut random);
     kinds.retain(|fault| options.allows(*fault));
     let first = kinds[seed as usize % kinds.len()];
-    let voters = first.voters().unwrap_or(NODES);
+    let voters = if options.joined { JOINED_NODES } else { first.voters().unwrap_or(NODES) };
     let network = if options.apart { Network::cuttable(voters) } else { Network::loopback(voters) }?;
     let mut config = [crash_groups::CONFIG, PAST, &[SCRUBS], if options.tables { &[] } else { large::CONFIG }].concat();
     config.extend((random.random() || first == Fault::PowerCut).then_some(SYNCED));
@@ -167,6 +176,12 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let mut nodes = Nodes::prepare(&network, &Program::milena(tools), &config)?;
     if options.tiered {
         nodes.prepare_tiering()?;
+    }
+    if options.joined {
+        let one = random.random_range(ids());
+        let brokers = if random.random() { &[one][..] } else { &others(one) };
+        nodes.prepare_joining(Program::kafka(tools, Release::V4_4_0), brokers)?;
+        story.push(format!("Kafka on {brokers:?}"));
     }
     nodes.start_together(&network.nodes().collect::<Vec<_>>())?;
     let clients = if options.groups {
@@ -186,7 +201,7 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let kinds = [(options.groups, "-groups"), (options.tables, "-tables"), (options.tiered, "-tiered")];
     let suffix: String = kinds
         .into_iter()
-        .chain([(options.damage, "-damage")])
+        .chain([(options.damage, "-damage"), (options.joined, "-joined")])
         .filter_map(|(is_on, name)| is_on.then_some(name))
         .collect();
     keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}{suffix}"))

@@ -1,5 +1,7 @@
 //! Starts, stops and queries the processes of a test cluster: three combined nodes, and optionally further controllers.
 
+mod joined;
+
 use std::{
     fmt::Write as _,
     fs,
@@ -26,6 +28,8 @@ use crate::{
     faults::loop_disk::{self, LoopDisk},
     raw::{Connection, requests::metadata, text, topic_name},
 };
+pub(crate) use joined::JOINED_NODES;
+use joined::Joined;
 
 pub(crate) const NODES: usize = 3;
 
@@ -67,6 +71,7 @@ pub(crate) struct Nodes<'a> {
     is_synced: bool,
     /// Brokers have two log dirs and a store.
     is_tiered: bool,
+    joined: Option<Joined>,
 }
 
 impl<'a> Nodes<'a> {
@@ -95,7 +100,15 @@ impl<'a> Nodes<'a> {
             ))?;
         }
         let is_synced = config.contains(&SYNCED);
-        let mut nodes = Self { network, words: program.broker(), all, disks: Vec::new(), is_synced, is_tiered: false };
+        let mut nodes = Self {
+            network,
+            words: program.broker(),
+            all,
+            disks: Vec::new(),
+            is_synced,
+            is_tiered: false,
+            joined: None,
+        };
         // Without loop mounts, `cluster-faults` counts the faults of disks as skipped.
         if network.is_cuttable() && loop_disk::probe_mount().is_ok() {
             nodes.give_disks(DISK_MIB)?;
@@ -176,7 +189,8 @@ impl<'a> Nodes<'a> {
 
     /// Starts a node again on its files, and does not wait for it.
     pub(crate) fn launch(&mut self, id: NodeId) -> Outcome {
-        let mut command = self.network.command(id, &self.words);
+        let mut command =
+            self.network.command(id, &self.kafka_of(id).map_or_else(|| self.words.clone(), Program::broker));
         let node = self.node_mut(id);
         command.arg(node.properties()).current_dir(node.path());
         node.launch(&mut command)
@@ -190,7 +204,8 @@ impl<'a> Nodes<'a> {
 
     /// Empties the log dirs of a node that does not run.
     pub(crate) fn wipe(&self, id: NodeId) -> Outcome {
-        Ok(self.log_dirs(id).iter().try_for_each(|dir| fs::remove_dir_all(dir).and_then(|()| fs::create_dir(dir)))?)
+        self.log_dirs(id).iter().try_for_each(|dir| fs::remove_dir_all(dir).and_then(|()| fs::create_dir(dir)))?;
+        self.kafka_of(id).map_or(Ok(()), |kafka| kafka.format(self.node(id), &[]))
     }
 
     /// Waits until a node serves clients after its start.

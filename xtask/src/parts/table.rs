@@ -113,12 +113,20 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "joining",
         when: When::Changed,
-        tools: &[Librdkafka, Kafka, Kafka3],
+        tools: &[Librdkafka, Kcat, Kafka, Kafka3],
         input: TestBuild,
         covers: "protocol broker/logic/adoption broker/logic/partition-core broker/logic/coordinator broker/node controller \
-                 compat-tests/src/moving compat-tests/src/guides compat-tests/java docs/guides/joining-kafka.md",
-        minutes: 35,
-        steps: &[Run(&["compat joining"]), Run(&["compat guides --only joining-kafka"])],
+                 compat-tests/src/moving compat-tests/src/cluster_faults compat-tests/src/testbed compat-tests/src/guides \
+                 compat-tests/src/scenarios compat-tests/java docs/guides/joining-kafka.md",
+        minutes: 45,
+        steps: &[
+            Run(&["compat joining"]),
+            Run(&["compat guides --only joining-kafka"]),
+            Run(&["compat run --joined --jobs 2 --only acls/,alter_configs/,authorization/,create_,delete_topics/,\
+                   elect_leaders/,metadata/,quotas/,scram_credentials/,transactions/ --skip authorization/controller"]),
+            Run(&["compat cluster-faults --joined --rounds 2"]),
+            Run(&["compat cluster-faults --joined --groups --rounds 2"]),
+        ],
     },
     Part {
         name: "upgrades",

@@ -1,32 +1,16 @@
 //! A Kafka and a Milena keep the same log through divergence, deleted records and a lost log.
 
-use std::{fs, thread, time::Duration};
+use std::{fs, thread};
 
-use super::{KAFKA, MILENA, balance, begin, replicas, tool, tool_at, until_partition};
+use super::{KAFKA, LAST_FETCH, MILENA, balance, begin, replicas, tool, until_partition, until_values, write};
 use crate::{
     Outcome,
     moving::{
-        clients::{create_topic, values},
+        clients::create_topic,
         site::{Side::Milena, Site},
     },
     zookeeper::setup::{require, until},
 };
-
-/// Longer than `replica.fetch.wait.max.ms`: the last fetch of a frozen follower is answered by then.
-const LAST_FETCH: Duration = Duration::from_millis(1_500);
-
-fn write(site: &Site, id: usize, topic: &str, acks: &str, lines: &str) -> Outcome {
-    let line = format!("console-producer --topic {topic} --request-required-acks {acks}");
-    let line = format!("{line} --command-property enable.idempotence=false --sync");
-    tool_at(site, &site.node(id).bootstrap(), &line, lines).map(drop)
-}
-
-fn until_values(site: &Site, topic: &str, expected: &[&str]) -> Outcome {
-    until(|| {
-        let found = values(&site.bootstrap(), topic)?;
-        require(found == expected, &format!("{expected:?} in {topic}, not {found:?}"))
-    })
-}
 
 fn until_leads(site: &Site, id: usize, topic: &str) -> Outcome {
     until_partition(site, (id, topic), &format!("is led by {id}"), |it| it.leader_id.0 == id as i32)
@@ -98,11 +82,7 @@ pub(super) fn lost_log(site: &mut Site) -> Outcome {
     require(said.contains("Kafka could elect an empty log"), &said)?;
     site.launch(Milena, &[MILENA])?;
     site.launch(super::Kafka, &[KAFKA])?;
-    let consent = until(|| {
-        let said = site.said(MILENA);
-        let command = said.split_once("kafka-configs.sh --bootstrap-server HOST:PORT ").ok_or("no warning")?.1;
-        Ok(command.split(" (").next().unwrap_or_default().to_owned())
-    })?;
+    let consent = until_warned(site)?;
     site.node_mut(KAFKA).until_it_answers()?;
     for topic in topics {
         until_partition(site, (KAFKA, topic), "has no leader", |it| {
@@ -122,4 +102,40 @@ pub(super) fn lost_log(site: &mut Site) -> Outcome {
     until_values(site, "rescued", &["first"])?;
     until_values(site, "given-up", &["new"])?;
     replicas::until_equal(site)
+}
+
+/// A replica without its oldest segment must not lead, which would make the other replica delete those records, too.
+pub(super) fn lost_segment(site: &mut Site) -> Outcome {
+    begin(site)?;
+    create_topic(site, "old", &format!("--replica-assignment {MILENA}:{KAFKA} --config segment.ms=1"))?;
+    for line in ["first\n", "second\n", "third\n"] {
+        write(site, MILENA, "old", "-1", line)?;
+    }
+    site.stop(&[MILENA])?;
+    let dir = site.node(MILENA).data_dir().join("old-0");
+    ["log", "index", "timeindex"]
+        .into_iter()
+        .try_for_each(|suffix| fs::remove_file(dir.join(format!("{:020}.{suffix}", 0))))?;
+
+    site.start(Milena, &[MILENA])?;
+    _ = tool(site, "leader-election --election-type preferred --all-topic-partitions");
+    until_partition(site, (KAFKA, "old"), "is led by Kafka", |it| {
+        it.leader_id.0 == KAFKA as i32 && it.offline_replicas.len() == 1
+    })?;
+    until_values(site, "old", &["first", "second", "third"])?;
+
+    // Without the other replica, only the operator can give up the first record.
+    site.stop(&[KAFKA])?;
+    tool(site, &format!("configs {}", until_warned(site)?))?;
+    until_leads(site, MILENA, "old")?;
+    until_values(site, "old", &["second", "third"])
+}
+
+/// The options of the command with which Milena's warning says that its losses are accepted.
+fn until_warned(site: &Site) -> Outcome<String> {
+    until(|| {
+        let said = site.said(MILENA);
+        let command = said.split_once("kafka-configs.sh --bootstrap-server HOST:PORT ").ok_or("no warning")?.1;
+        Ok(command.split(" (").next().unwrap_or_default().to_owned())
+    })
 }

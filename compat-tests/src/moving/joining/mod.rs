@@ -2,6 +2,7 @@
 
 mod logs;
 mod replicas;
+mod rules;
 mod security;
 mod steps;
 
@@ -9,12 +10,14 @@ use std::{
     fs,
     io::Write as _,
     process::{Command, Stdio},
+    time::Duration,
 };
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::{
     APART,
+    clients::values,
     site::{
         Layout,
         Quorum::{Dynamic, Fixed},
@@ -46,12 +49,24 @@ const THREE_VOTERS: &[&str] = &["controller", "controller", "controller", "broke
 const PAIR: Layout = Layout { roles: APART, ..THREE_BROKERS };
 const KAFKA: usize = 2;
 const MILENA: usize = 3;
+/// The active controller stays in office for 15 seconds without its followers.
+const PATIENT_VOTERS: Layout = Layout {
+    roles: &["controller", "controller", "controller", "broker"],
+    settings: "adoption.join=true\ncontroller.quorum.fetch.timeout.ms=10000\n",
+    ..THREE_BROKERS
+};
+/// Longer than `replica.fetch.wait.max.ms`: the last fetch of a frozen follower is answered by then.
+const LAST_FETCH: Duration = Duration::from_millis(1_500);
 
 const CASES: &[(&str, Case)] = &[
     ("logs-4.4", (PAIR, logs::follow_each_other)),
     ("logs-3.9", (Layout { release: V3_9_1, ..PAIR }, logs::follow_each_other)),
     ("lost-log-4.4", (PAIR, logs::lost_log)),
     ("lost-log-3.9", (Layout { release: V3_9_1, ..PAIR }, logs::lost_log)),
+    ("lost-segment-4.4", (PAIR, logs::lost_segment)),
+    ("rule-newest-fetch", (PAIR, rules::only_the_newest_fetch_is_answered)),
+    ("rule-committed-metadata", (PATIENT_VOTERS, rules::uncommitted_metadata_is_ignored)),
+    ("rule-eligible-log", (PAIR, rules::a_lost_log_is_not_eligible)),
     ("security-4.4", (PAIR, security::with_tls_sasl_and_acls)),
     ("security-3.9", (Layout { release: V3_9_1, ..PAIR }, security::with_tls_sasl_and_acls)),
     ("steps-4.4", (THREE_BROKERS, steps::there_and_back)),
@@ -124,5 +139,26 @@ fn balance(site: &mut Site) -> Outcome {
             require(partitions.all(|it| it.replica_nodes.first() == Some(&it.leader_id)), "the preferred leaders")?;
         }
         Ok(())
+    })
+}
+
+fn write(site: &Site, id: usize, topic: &str, acks: &str, lines: &str) -> Outcome {
+    let line = format!("console-producer --topic {topic} --request-required-acks {acks}");
+    let line = format!("{line} --command-property enable.idempotence=false --sync");
+    tool_at(site, &site.node(id).bootstrap(), &line, lines).map(drop)
+}
+
+fn until_values(site: &Site, topic: &str, expected: &[&str]) -> Outcome {
+    until(|| {
+        let found = values(&site.bootstrap(), topic)?;
+        require(found == expected, &format!("{expected:?} in {topic}, not {found:?}"))
+    })
+}
+
+fn active_controller(site: &Site) -> Outcome<usize> {
+    until(|| {
+        let said = tool(site, "metadata-quorum describe --status")?;
+        let leader = said.lines().find_map(|line| line.strip_prefix("LeaderId:")).ok_or("no leader")?;
+        Ok(leader.trim().parse()?)
     })
 }

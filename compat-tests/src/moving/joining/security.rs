@@ -80,6 +80,12 @@ pub(super) fn with_tls_sasl_and_acls(site: &mut Site) -> Outcome {
 
     let said = admin("alice", "delegation-tokens --create --max-life-time-period -1")?;
     require(said.contains("User:alice") && !said.contains("User:node"), &format!("a token of alice: {said}"))?;
+    let hmac = said.split_whitespace().find(|word| word.ends_with("==")).ok_or("no HMAC")?;
+    // The controller computes the token's HMAC after its response.
+    until(|| admin("alice", &format!("delegation-tokens --renew --renew-time-period -1 --hmac {hmac}")))?;
+    let expire = format!("delegation-tokens --expire --expiry-time-period -1 --hmac {hmac}");
+    require(admin("bob", &expire).is_err(), "that bob cannot expire the token of alice")?;
+    admin("alice", &expire)?;
 
     // A producer asks for a missing topic. Only the list of topics shows whether that was allowed.
     for user in ["bob", "alice"] {

@@ -4,7 +4,7 @@ use std::{thread, time::Duration};
 
 use rand::{Rng as _, seq::IndexedRandom as _};
 
-use super::{balance, begin, replicas};
+use super::{active_controller, balance, begin, replicas};
 use crate::{
     Outcome,
     cluster::Release,
@@ -126,12 +126,4 @@ fn cause(site: &mut Site, fault: Fault, id: usize, side: Side) -> Outcome {
             site.node(id).thaw()
         }
     }
-}
-
-fn active_controller(site: &Site) -> Outcome<usize> {
-    until(|| {
-        let said = super::tool(site, "metadata-quorum describe --status")?;
-        let leader = said.lines().find_map(|line| line.strip_prefix("LeaderId:")).ok_or("no leader")?;
-        Ok(leader.trim().parse()?)
-    })
 }
