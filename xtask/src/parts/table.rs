@@ -117,7 +117,7 @@ pub(crate) const PARTS: &[Part] = &[
         input: TestBuild,
         covers: "protocol broker/logic/adoption broker/logic/partition-core broker/logic/coordinator broker/node controller \
                  compat-tests/src/moving compat-tests/src/cluster_faults compat-tests/src/testbed compat-tests/src/guides \
-                 compat-tests/src/scenarios compat-tests/java docs/guides/joining-kafka.md",
+                 compat-tests/src/scenarios compat-tests/java",
         minutes: 45,
         steps: &[
             Run(&["compat joining"]),
