@@ -130,6 +130,18 @@ pub trait Disk: Send + Sync + Debug {
         self.rename(&temporary, path)
     }
 
+    /// Creates a directory and its missing parents, so that their names survive a power cut. A log dir needs this: whoever finds it
+    /// later does not sync its name.
+    fn create_dir_durably(&self, path: &Path) -> io::Result<()> {
+        let is_missing = |path: &&Path| self.metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        let missing: Vec<&Path> =
+            path.ancestors().filter(|it| !it.as_os_str().is_empty()).take_while(is_missing).collect();
+        self.create_dir_all(path)?;
+        missing.into_iter().try_for_each(|created| {
+            self.sync_dir(created.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))
+        })
+    }
+
     /// Replace a small file whole: written beside it as `.tmp`, synced, renamed, directory synced. A crash leaves the old bytes or the new.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temporary = temporary(path);

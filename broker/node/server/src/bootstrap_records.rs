@@ -1,13 +1,13 @@
 //! Metadata records that `milena storage format` leaves for the first leader of a new cluster.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use milena_adoption::kraft;
 use milena_metadata::record::{Record, decode_all, encode_all};
-use milena_storage::disk::Disk;
+use milena_storage::disk::{Disk, OsDisk};
 
 /// Their file in the metadata log dir. Kafka's `bootstrap.checkpoint` has another format.
 pub(crate) const FILE: &str = "bootstrap.records";
@@ -51,7 +51,7 @@ fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Re
 /// Keeps the records for the first start, in place of those of an earlier format. `meta.properties` is written
 /// afterwards, which syncs the directory.
 pub fn write(metadata_log_dir: &Path, records: &[Record]) -> io::Result<()> {
-    fs::create_dir_all(metadata_log_dir)?;
+    OsDisk.create_dir_durably(metadata_log_dir)?;
     let path = metadata_log_dir.join(FILE);
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o640).open(path)?;
     file.write_all(&encode_all(records))?;

@@ -10,6 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use milena_storage::disk::{Disk as _, OsDisk};
+
 const LOCK: &str = ".lock";
 const PREFIX: &str = "milena-dev-";
 
@@ -27,7 +29,7 @@ impl Directory {
     /// `ResourceBusy` if another launcher uses it.
     pub(in crate::cli) fn kept(path: &Path) -> io::Result<Self> {
         let open = || {
-            fs::create_dir_all(path)?;
+            OsDisk.create_dir_durably(path)?;
             File::options().write(true).create(true).truncate(false).open(path.join(LOCK))
         };
         let lock = open().map_err(|error| unusable(path, &error))?;

@@ -11,6 +11,7 @@ use std::{
 };
 
 use milena_config::{INITIAL_CONTROLLERS, properties};
+use milena_storage::disk::{Disk as _, OsDisk};
 
 const FILE: &str = "meta.properties";
 
@@ -48,7 +49,7 @@ impl MetaProperties {
 
     /// Creates the directory if need be.
     pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
-        fs::create_dir_all(directory)?;
+        OsDisk.create_dir_durably(directory)?;
         let temporary = directory.join(format!("{FILE}.tmp"));
         let mut file = File::create(&temporary)?;
         writeln!(file, "#\n#{}", jiff::Zoned::now().strftime("%a %b %d %H:%M:%S %Z %Y"))?;

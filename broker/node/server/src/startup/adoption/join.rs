@@ -134,7 +134,7 @@ pub(in crate::startup) async fn enter(
 
     let home = &config.metadata_log_dir;
     if is_first {
-        disk.create_dir_all(&home.join(kraft::DIRECTORY))?;
+        disk.create_dir_durably(&home.join(kraft::DIRECTORY))?;
         kept_security::update(&**disk, config, &image);
         disk.replace(&home.join(JOINED), b"")?;
         dirs.as_mut().map(Dirs::guard).transpose()?;
