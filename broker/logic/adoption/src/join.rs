@@ -1,6 +1,9 @@
 //! Checks that a broker can run under the controllers of a running Kafka, and that it can stop doing so.
 
-use milena_metadata::MetadataImage;
+use std::sync::Arc;
+
+use milena_metadata::{MetadataImage, PartitionRegistration};
+use milena_protocol::TopicPartition;
 use milena_storage::LogDir;
 
 use crate::names::Names;
@@ -28,20 +31,24 @@ pub fn check(image: &MetadataImage) -> Findings {
     findings
 }
 
+/// The replicas that this broker has reported as offline, of partitions with other replicas.
+fn withheld(image: &MetadataImage, node_id: i32) -> impl Iterator<Item = (TopicPartition, &PartitionRegistration)> {
+    let is_offline = move |partition: &PartitionRegistration| {
+        let place = image.brokers.get(node_id).zip(partition.directory(node_id));
+        partition.replicas.len() > 1 && place.is_some_and(|(broker, directory)| !broker.has_online_directory(directory))
+    };
+    image.topics.iter().filter(|topic| !image.is_tiered(&topic.name)).flat_map(move |topic| {
+        let offline = topic.partitions.iter().filter(move |(_, partition)| is_offline(partition));
+        offline.map(|(index, partition)| (TopicPartition::new(Arc::clone(&topic.name), *index), &**partition))
+    })
+}
+
 /// Refuses to end the joined mode while the broker keeps a replica from being elected. Neither Kafka's broker nor Milena's
 /// controller would know of its loss.
 pub fn check_withheld(image: &MetadataImage, node_id: i32) -> Findings {
-    let (mut findings, mut withheld) = (Findings::default(), Names::default());
-    let Some(broker) = image.brokers.get(node_id) else { return findings };
-    for topic in image.topics.iter().filter(|topic| !image.is_tiered(&topic.name)) {
-        for (index, partition) in topic.partitions.iter().filter(|(_, it)| it.replicas.len() > 1) {
-            let is_offline = partition.directory(node_id).is_some_and(|it| !broker.has_online_directory(it));
-            if is_offline && partition.counts_on(node_id) {
-                withheld.add(format_args!("{}-{index}", topic.name));
-            }
-        }
-    }
-    withheld.refuse(
+    let mut findings = Findings::default();
+    let electable = withheld(image, node_id).filter(|(_, partition)| partition.counts_on(node_id));
+    electable.map(|(name, _)| name).collect::<Names>().refuse(
         &mut findings,
         "These replicas have failed or lost records, and could be elected afterwards",
         "Run Milena with adoption.join=true until the replicas are in sync or reassigned, and then shut it down cleanly",
@@ -53,5 +60,16 @@ pub fn check_withheld(image: &MetadataImage, node_id: i32) -> Findings {
 pub fn check_release(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findings {
     let mut findings = release::check_dirs(image, dirs);
     findings.refusals.extend(check_withheld(image, node_id).refusals);
+
+    // Kafka's fetches would not fill a hole. The replica would join the ISR, and as the leader make the others delete records.
+    let has_log = |name: &TopicPartition| {
+        dirs.iter().any(|dir| dir.disk().exists(&dir.path().join(name.to_string())).unwrap_or(true))
+    };
+    let followers = withheld(image, node_id).filter(|(name, partition)| !partition.counts_on(node_id) && has_log(name));
+    followers.map(|(name, _)| name).collect::<Names>().refuse(
+        &mut findings,
+        "These replicas have failed or lack records, and Kafka would take their logs for complete",
+        "Move their directories out of the log dirs. Kafka then copies the partitions from their leaders",
+    );
     findings
 }

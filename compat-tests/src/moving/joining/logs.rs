@@ -117,16 +117,28 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
         .into_iter()
         .try_for_each(|suffix| fs::remove_file(dir.join(format!("{:020}.{suffix}", 0))))?;
 
-    site.start(Milena, &[MILENA])?;
+    site.launch(Milena, &[MILENA])?;
+    site.node_mut(MILENA).until_it_answers()?;
     _ = tool(site, "leader-election --election-type preferred --all-topic-partitions");
     until_partition(site, (KAFKA, "old"), "is led by Kafka", |it| {
         it.leader_id.0 == KAFKA as i32 && it.offline_replicas.len() == 1
     })?;
     until_values(site, "old", &["first", "second", "third"])?;
 
+    // Kafka's broker would not know of the hole.
+    let said = site.said_beside(MILENA, "release --dry-run", 1)?;
+    require(said.contains("Kafka would take their logs for complete"), &said)?;
+
+    // As the last member of the ISR, the replica would keep the complete one from being elected.
+    site.stop(&[KAFKA])?;
+    site.launch(super::Kafka, &[KAFKA])?;
+    site.node_mut(KAFKA).until_it_answers()?;
+    until_leads(site, KAFKA, "old")?;
+
     // Without the other replica, only the operator can give up the first record.
     site.stop(&[KAFKA])?;
     tool(site, &format!("configs {}", until_warned(site)?))?;
+    until(|| tool(site, "leader-election --election-type unclean --topic old --partition 0"))?;
     until_leads(site, MILENA, "old")?;
     until_values(site, "old", &["second", "third"])
 }

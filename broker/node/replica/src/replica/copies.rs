@@ -106,8 +106,8 @@ impl Replicas {
             tracing::warn!(
                 target: "kafka.log.LogManager",
                 "{} contains logs that the metadata assigns to another disk. The broker probably ran without this log \
-                 dir for a while, so these logs may be outdated. Leader elections will prefer a replica with a longer \
-                 log. Start all brokers that have replicas of these partitions",
+                 dir for a while, so these logs may be outdated, and another replica may have to lead. \
+                 Start all brokers that have replicas of these partitions",
                 self.directories.path(log_dir).display()
             );
         }

@@ -2,7 +2,8 @@
 //!
 //! That controller reads no reports about logs, and would elect such a replica if it was the last leader, or is still eligible. But
 //! it never elects a replica in the log dir `LOST`. So a replica that lacks its newest records stays there until other replicas
-//! are in sync. One with a hole, which no fetch fills, stays there for as long as it has the hole. The operator may accept both losses.
+//! are in sync. One with a hole, which no fetch fills, stays there and fetches nothing for as long as it has the hole.
+//! The operator may accept both losses.
 
 use std::sync::Arc;
 
@@ -88,7 +89,7 @@ impl Replicas {
         let waiting = self.doubted_replicas().into_iter().filter_map(|(topic_id, index)| {
             let topic = image.topics.by_id(topic_id)?;
             let partition = topic.partitions.get(&index).filter(|it| !it.has_leader())?;
-            let is_offline = image.brokers.is_replica_offline(partition, self.host.id);
+            let is_offline = !image.brokers.get(self.host.id)?.has_online_directory(partition.directory(self.host.id)?);
             is_offline.then(|| TopicPartition::new(Arc::clone(&topic.name), index))
         });
         waiting.collect()

@@ -92,9 +92,9 @@ impl LogReporter {
         tracing::warn!(
             target: "state.change.logger",
             "{count} partition(s), such as {example}, have no leader, and their replicas on this broker have lost \
-             records. Start the brokers of the other replicas, and elect one of them with kafka-leader-election.sh \
-             --election-type unclean. If no other replica has the records, accept their loss for all these \
-             partitions with: kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers \
+             records. If another replica has the records, start its broker, and elect it with kafka-leader-election.sh \
+             --election-type unclean (see docs/joining.md). Otherwise, accept the loss for all these partitions \
+             with: kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers \
              --entity-name {} --add-config {ACCEPT_LOSSES}={}",
             node.id, node.broker_epoch
         );

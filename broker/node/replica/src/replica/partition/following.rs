@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use milena_integrity::Integrity;
 use milena_partition_core::{FetchAnswer, FetchPosition, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::{AppendError, Log, Replicated, StorageError};
@@ -30,10 +31,13 @@ pub enum LeadersAnswer<'a> {
 
 impl Partition {
     /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, waits
-    /// for a rebuild or for the sync of its topic id, or has a log dir that hangs.
+    /// for a rebuild or for the sync of its topic id, has a log dir that hangs, or must stay out of the ISR.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
         let waits = self.repair_state.is_paused.load(Ordering::SeqCst) || self.awaits_topic_id.load(Ordering::SeqCst);
-        if waits || self.progress().hangs() || !self.may_replicate() {
+        // Kafka's controller would let a replica into the ISR that it cannot elect, and then elect no other.
+        let stays_out =
+            |it: &Integrity| !it.may_replicate() || (it.needs_repair() && self.host.newest_image().is_joined);
+        if waits || self.progress().hangs() || self.host.integrity.of(self.place(), stays_out) {
             return None;
         }
         self.host.with_context(|context| self.core.lock().next_fetch(context))

@@ -41,6 +41,11 @@ pub(in crate::startup) async fn adopt(
     let mut facts = Facts::new();
     let mut own;
     if has_joined(&config, &**disk)? {
+        tracing::warn!(
+            target: LOG,
+            "This broker has joined an Apache Kafka cluster, but adoption.join is no longer set. It serves nothing until \
+             all nodes run Milena. If Kafka's controllers should keep running, set adoption.join=true and restart it"
+        );
         // Its copy of Kafka's log is outdated, and so are the keystores that it names.
         own = None;
         kept_security::apply_joined(&**disk, &mut config)?;
