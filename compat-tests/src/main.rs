@@ -211,6 +211,15 @@ enum Task {
         #[arg(long)]
         only: Option<String>,
     },
+    /// The guide to joining, word for word, while Java and librdkafka clients run.
+    JoiningGuide {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
+    /// The clients of `joining-guide`, which starts them itself.
+    #[command(hide = true)]
+    GuideClients { bootstrap: String },
     /// Milena follows a running Apache Kafka or Milena with equal offsets, and takes over its clients.
     Mirroring(mirroring::Options),
     /// The schema registry with real clients, under kills, and on the topic of another registry.
@@ -350,6 +359,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),
         Task::Joining { only } => Ok(moving::joining::run(&tools, only.as_deref())),
+        Task::JoiningGuide { only } => Ok(moving::joining::guide::run(&tools, only.as_deref())),
+        Task::GuideClients { bootstrap } => moving::joining::guide::run_clients(&tools, bootstrap).map(|()| true),
         Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
         Task::Schemas(options) => schemas::run(&options, &tools),
         Task::Applications { only } => Ok(applications::run(&tools, only.as_deref())),

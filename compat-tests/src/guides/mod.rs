@@ -46,21 +46,28 @@ const TIMEOUT_SECONDS: &str = "300";
 
 /// True if every guide does what its page says. Those in [`SLOW`] run with `all`, or if `only` names them.
 pub(crate) fn run(tools: &Tools, only: Option<&str>, all: bool) -> bool {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
-    let pages = GUIDES.map(|name| (name.trim_start_matches("../"), folder.join(name).with_extension("md")));
+    let pages = GUIDES.map(|path| (path.trim_start_matches("../"), path));
     let pages: Vec<_> = pages.into_iter().filter(|(name, _)| all || only.is_some() || !SLOW.contains(name)).collect();
-    side_by_side::run("guides", &pages, only, |name, path| {
-        needs("namespaces", run_command(&mut apart("true")))?;
-        follow(name, &Page::parse(&fs::read_to_string(path)?), tools)
-    })
+    side_by_side::run("guides", &pages, only, |name, path| follow(name, &read(path)?, tools, Release::V4_4_0))
 }
 
-fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
+/// A page in `docs/guides`, by its path without the extension.
+pub(crate) fn read(path: &str) -> Outcome<Page> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
+    Ok(Page::parse(&fs::read_to_string(folder.join(path).with_extension("md"))?))
+}
+
+/// Runs a page, with this release of Kafka in `KAFKA_HOME`.
+pub(crate) fn follow(name: &str, page: &Page, tools: &Tools, kafka: Release) -> Outcome {
+    needs("namespaces", run_command(&mut apart("true")))?;
     let (installed, folder, downloaded) = (tempfile::tempdir()?, tempfile::tempdir()?, tools.dir.canonicalize()?);
     symlink(tools.milena.canonicalize()?, installed.path().join("milena"))?;
     symlink(downloaded.join("telegraf/bin/telegraf"), installed.path().join("telegraf"))?;
     symlink(downloaded.join("oidc-provider/node_modules"), folder.path().join("node_modules"))?;
-    install_kafka_scripts(&Tools { dir: downloaded, ..tools.clone() }, &installed.path().join("bin"))?;
+    install_kafka_scripts(
+        &Program::kafka(&Tools { dir: downloaded, ..tools.clone() }, kafka),
+        &installed.path().join("bin"),
+    )?;
     let mut shell = apart(&page.script());
     shell.current_dir(&folder).env_clear().env("HOME", folder.path()).env("TMPDIR", installed.path());
     shell.env("PATH", format!("{}:{}", installed.path().display(), std::env::var("PATH")?));
@@ -78,8 +85,7 @@ fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
 }
 
 /// Two scripts of Apache Kafka's distribution, for its jars.
-fn install_kafka_scripts(tools: &Tools, bin: &Path) -> Outcome {
-    let kafka = Program::kafka(tools, Release::V4_4_0);
+fn install_kafka_scripts(kafka: &Program, bin: &Path) -> Outcome {
     fs::create_dir(bin)?;
     for (name, words) in [("kafka-server-start.sh", kafka.broker()), ("kafka-storage.sh", kafka.storage())] {
         fs::write(bin.join(name), format!("#!/bin/sh\nexec '{}' \"$@\"\n", words.join("' '")))?;

@@ -8,12 +8,13 @@ const END_OF_STEP: &str = "---- end of a step ----";
 
 /// The steps of a guide.
 pub(crate) struct Page {
-    steps: Vec<Step>,
+    pub(crate) steps: Vec<Step>,
 }
 
-struct Step {
-    commands: String,
-    expected: String,
+/// An `sh` block, and the lines that it must print.
+pub(crate) struct Step {
+    pub(crate) commands: String,
+    pub(crate) expected: String,
 }
 
 impl Page {

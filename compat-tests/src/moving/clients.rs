@@ -28,7 +28,7 @@ use tempfile::TempDir;
 use super::site::Site;
 use crate::{
     Outcome,
-    cluster::Release,
+    cluster::{Release, Tools},
     crash_groups::client,
     daemon::Daemon,
     java::{self, SHORT_LIVED_JVM},
@@ -37,7 +37,9 @@ use crate::{
 
 const PATIENCE: Duration = Duration::from_mins(2);
 const PAUSE: Duration = Duration::from_millis(100);
-const PARTITIONS: usize = 3;
+pub(super) const PARTITIONS: usize = 3;
+/// The topics that the clients use.
+pub(super) const TOPICS: [&str; 3] = ["lines", "counts", "transactions"];
 const WRITERS: [&str; 2] = ["java", "librdkafka"];
 
 pub(super) struct Clients {
@@ -65,16 +67,20 @@ struct Shared {
 
 impl Clients {
     pub(super) fn start(site: &mut Site) -> Outcome<Self> {
-        for topic in ["lines", "counts", "transactions"] {
+        for topic in TOPICS {
             create_topic(site, topic, &format!("--partitions {PARTITIONS}"))?;
         }
-        let bootstrap = site.bootstrap();
         let protocol = match site.layout.release {
             Release::V4_4_0 | Release::V4_3_1 | Release::V4_0_1 => "consumer",
             Release::V3_9_1 | Release::V3_7_2 | Release::V3_3_2 | Release::V2_8_2 => "classic",
         };
-        let arguments = [bootstrap.clone(), site.bootstrap_with_scram(), protocol.to_owned()];
-        let java = java::start_beside(&site.tools, "MovingClients", &arguments)?;
+        Self::connect(&site.tools, [site.bootstrap(), site.bootstrap_with_scram()], protocol)
+    }
+
+    /// The same for brokers that have the [`TOPICS`]. `protocol` is that of Java's group.
+    pub(super) fn connect(tools: &Tools, [bootstrap, with_scram]: [String; 2], protocol: &str) -> Outcome<Self> {
+        let arguments = [bootstrap.clone(), with_scram, protocol.to_owned()];
+        let java = java::start_beside(tools, "MovingClients", &arguments)?;
 
         let shared = Arc::new(Shared::default());
         let (producer, consumer) = (Arc::new(producer(&bootstrap)?), Arc::new(member(&bootstrap)?));

@@ -1,5 +1,6 @@
 //! `compat joining`: Milena brokers serve beside Apache Kafka's brokers, under its controllers.
 
+pub(crate) mod guide;
 mod logs;
 mod replicas;
 mod rules;

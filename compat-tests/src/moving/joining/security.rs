@@ -13,7 +13,8 @@ use crate::{
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SUPER_USERS: &str = "super.users=User:ANONYMOUS;User:node";
 
-fn settings() -> Outcome<String> {
+/// The nodes use TLS and SASL on the listeners `SCRAM` and `CONTROLLER`.
+pub(super) fn settings() -> Outcome<String> {
     let mut settings = format!(
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL,SCRAM:SASL_SSL\n\
          inter.broker.listener.name=SCRAM\n\
@@ -36,14 +37,17 @@ fn settings() -> Outcome<String> {
     Ok(settings)
 }
 
+pub(super) fn settings_of_client(user: &str) -> String {
+    format!(
+        "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location={STORES}/ca.pem\n\
+         sasl.jaas.config={LOGIN} username=\"{user}\" password=\"secret\";\n"
+    )
+}
+
 /// Runs a tool as this user. `option` names the file with the client's settings.
 fn as_user(site: &Site, user: &str, (line, option): (&str, &str), input: &str) -> Outcome<String> {
     let file = site.node(MILENA).scratch_dir().join(user);
-    let settings = format!(
-        "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location={STORES}/ca.pem\n\
-         sasl.jaas.config={LOGIN} username=\"{user}\" password=\"secret\";\n"
-    );
-    fs::write(&file, settings)?;
+    fs::write(&file, settings_of_client(user))?;
     tool_at(site, &site.bootstrap_with_scram(), &format!("{line} {option} {}", file.display()), input)
 }
 
