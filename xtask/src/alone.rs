@@ -194,18 +194,38 @@ pub(crate) fn simulate(seeds: u64, seed: u64) -> Outcome<bool> {
     Ok(run(&mut simulator("simulate", seeds, seed)?).is_ok())
 }
 
-/// Simulates whole nodes.
-pub(crate) fn simulate_nodes(
+/// The options of `cargo xtask simulate-nodes`.
+#[derive(clap::Args)]
+pub(crate) struct NodeSimulation {
+    /// Runs this many seeds.
+    #[arg(long, default_value_t = 100)]
     seeds: u64,
+    /// Begins with this seed.
+    #[arg(long, default_value_t = 0)]
     seed: u64,
-    is_logged: bool,
-    only: Option<&str>,
-    without: Option<&str>,
-    has_mirror: bool,
-) -> Outcome<bool> {
-    let mut command = simulator("simulate-nodes", seeds, seed)?;
-    command.args(option("--only", only)).args(option("--without", without)).args(has_mirror.then_some("--mirror"));
-    command.args(is_logged.then_some(["--one", "--log"]).into_iter().flatten());
+    /// Shows what nodes and clients log in one seed.
+    #[arg(long)]
+    log: bool,
+    /// Gives each seed exactly these kinds of trouble, such as `kill,slow-network`.
+    #[arg(long)]
+    only: Option<String>,
+    /// Leaves these kinds of trouble out.
+    #[arg(long)]
+    without: Option<String>,
+    /// Simulates two clusters, of which the second mirrors the first.
+    #[arg(long)]
+    mirror: bool,
+    /// Lets the brokers join a model of Kafka's controllers.
+    #[arg(long)]
+    joined: bool,
+}
+
+/// Simulates whole nodes.
+pub(crate) fn simulate_nodes(options: &NodeSimulation) -> Outcome<bool> {
+    let mut command = simulator("simulate-nodes", options.seeds, options.seed)?;
+    command.args(option("--only", options.only.as_deref())).args(option("--without", options.without.as_deref()));
+    command.args(options.mirror.then_some("--mirror")).args(options.joined.then_some("--joined"));
+    command.args(options.log.then_some(["--one", "--log"]).into_iter().flatten());
     Ok(run(&mut command).is_ok())
 }
 

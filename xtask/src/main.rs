@@ -147,26 +147,7 @@ enum Task {
         planted: Option<String>,
     },
     /// Simulates whole nodes and their clients: crashes, power cuts, a bad network, wrong clocks, decided by a seed.
-    SimulateNodes {
-        /// Runs this many seeds.
-        #[arg(long, default_value_t = 100)]
-        seeds: u64,
-        /// Begins with this seed.
-        #[arg(long, default_value_t = 0)]
-        seed: u64,
-        /// Shows what nodes and clients log in one seed.
-        #[arg(long)]
-        log: bool,
-        /// Gives each seed exactly these kinds of trouble, such as `kill,slow-network`.
-        #[arg(long)]
-        only: Option<String>,
-        /// Leaves these kinds of trouble out.
-        #[arg(long)]
-        without: Option<String>,
-        /// Simulates two clusters, of which the second mirrors the first.
-        #[arg(long)]
-        mirror: bool,
-    },
+    SimulateNodes(alone::NodeSimulation),
     /// Runs the fuzz targets, or one of them; installs cargo-fuzz first. `frame_dispatch` and `segment_recovery` are the
     /// large ones.
     Fuzz {
@@ -282,9 +263,7 @@ fn main() -> ExitCode {
         Task::Planted { only } => planted::alone("", only.as_deref()),
         Task::Simulate { planted: Some(bug), .. } => planted::alone("simulate ", (bug != "all").then_some(&bug)),
         Task::Simulate { seeds, seed, .. } => alone::simulate(seeds, seed),
-        Task::SimulateNodes { seeds, seed, log, only, without, mirror } => {
-            alone::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref(), mirror)
-        }
+        Task::SimulateNodes(options) => alone::simulate_nodes(&options),
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, tiered, minutes, seed } => alone::cluster_faults(groups, tiered, minutes, seed),
         Task::Upgrade { from } => alone::upgrade(&from),

@@ -115,13 +115,14 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Changed,
         tools: &[Librdkafka, Kcat, Kafka, Kafka3],
         input: TestBuild,
-        covers: "protocol broker/logic/adoption broker/logic/partition-core broker/logic/coordinator broker/node controller \
+        covers: "protocol broker/logic/adoption broker/logic/partition-core broker/logic/coordinator broker/node broker/testing/sim-nodes controller \
                  compat-tests/src/moving compat-tests/src/cluster_faults compat-tests/src/testbed compat-tests/src/guides \
                  compat-tests/src/scenarios compat-tests/java",
         minutes: 45,
         steps: &[
             Run(&["compat joining"]),
-            Run(&["compat guides --only joining-kafka"]),
+            Run(&["compat joining-guide"]),
+            Run(&["simulate-nodes --joined --seeds 20"]),
             Run(&["compat run --joined --jobs 2 --only acls/,alter_configs/,authorization/,create_,delete_topics/,\
                    elect_leaders/,metadata/,quotas/,scram_credentials/,transactions/ --skip authorization/controller"]),
             Run(&["compat cluster-faults --joined --rounds 2"]),

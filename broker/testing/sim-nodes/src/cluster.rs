@@ -7,14 +7,14 @@ use std::time::Duration;
 use milena_metadata::image::MetadataImage;
 use milena_replica::replica::partition::Partition;
 use milena_server::node::Node;
-use milena_storage::disk::Crash;
+use milena_storage::disk::{Crash, Disk as _};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::history::History;
 use crate::node::Machine;
 use crate::trouble::{Lasting, Trouble};
-use crate::world::{Quorum, World};
+use crate::world::{Kind, Quorum, World};
 use crate::{checks, files, process};
 
 /// Between two looks at the nodes.
@@ -26,7 +26,7 @@ pub(crate) struct Cluster {
     pub(crate) world: Arc<World>,
     pub(crate) machines: Vec<Arc<Machine>>,
     pub(crate) history: Mutex<History>,
-    /// `None` while the operator changes them.
+    /// `None` while the operator changes them, and if they are Kafka's.
     pub(crate) voters: Mutex<Option<BTreeSet<i32>>>,
     /// The operator formats the disks. Otherwise the nodes do.
     pub(crate) is_formatted: bool,
@@ -37,7 +37,9 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(world: Arc<World>, history: History, calm_at: Duration) -> Arc<Self> {
         let voters = files::initial_voters(&world);
-        let is_formatted = world.quorum == Quorum::Dynamic || rand::random_ratio(2, 3);
+        // A broker joins only if all of its log dirs are formatted, or none. The operator formats only the first.
+        let may_format = !(world.is_joined() && world.has(Kind::LogDirs));
+        let is_formatted = world.quorum == Quorum::Dynamic || (may_format && rand::random_ratio(2, 3));
         let machine = |id| {
             let machine = Machine::new(id, world.sync_max, files::properties(&world, id, &voters));
             if is_formatted {
@@ -47,7 +49,8 @@ impl Cluster {
         };
         let machines = (1..=world.nodes).map(machine).collect();
         let calm_at = Mutex::new(calm_at);
-        Arc::new(Self { world, machines, history: history.into(), voters: Some(voters).into(), is_formatted, calm_at })
+        let voters = Mutex::new((!world.is_joined()).then_some(voters));
+        Arc::new(Self { world, machines, history: history.into(), voters, is_formatted, calm_at })
     }
 
     pub(crate) fn machine(&self, id: i32) -> &Machine {
@@ -75,15 +78,20 @@ impl Cluster {
         node.replicas.get(node.image().topics.by_name(topic)?.id, index).ok()
     }
 
-    /// The active controller of the newest term.
+    /// The active controller of the newest term, if it is one of the nodes.
     pub(crate) fn controller(&self) -> Option<i32> {
         let quorum = self.nodes().map(|node| node.controller.quorum()).max_by_key(|quorum| quorum.leader_epoch)?;
-        Some(quorum.leader?.id)
+        Some(quorum.leader?.id).filter(|_| !self.world.is_joined())
     }
 
     /// Ends the process of a node and takes what its disk has not synced.
     pub(crate) fn cut_power(&self, id: i32) {
-        checks::stored::forgiving(self, || self.machine(id).crash(Crash::Power(rand::random())));
+        let machine = self.machine(id);
+        let count_log_dirs =
+            || files::log_dirs(&self.world).iter().filter(|dir| machine.disk().metadata(dir.as_ref()).is_ok()).count();
+        let in_use = if machine.node().is_some() { count_log_dirs() } else { 0 };
+        checks::stored::forgiving(self, || machine.crash(Crash::Power(rand::random())));
+        assert!(count_log_dirs() >= in_use, "node {id} has served from a log dir whose name was not synced");
     }
 
     /// Why a node does not do its whole part: serve, vote if it is a voter, and have its replicas in sync.

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::host::{COPY, SOURCE};
 use crate::network::name;
 use crate::world::{Crashes, Kind, Quorum, World};
-use crate::{host, large, share, tiering};
+use crate::{host, kafka, large, share, tiering};
 
 /// Where clients and other brokers reach a broker.
 pub(crate) const PORT: u16 = 9092;
@@ -53,6 +53,10 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     let listeners = |host: &str| list(roles().map(|(_, listener, port)| format!("{listener}://{host}:{port}")));
     let quorum = match world.quorum {
         Quorum::Fixed => format!("voters={}", list(voters.iter().map(|id| format!("{id}@{}", controller(*id))))),
+        Quorum::OfKafka => {
+            let voters = kafka::CONTROLLERS.into_iter().map(|id| format!("{id}@{}:{}", name(id), kafka::PORT));
+            format!("voters={}\nadoption.join=true", list(voters))
+        }
         Quorum::Dynamic => format!("bootstrap.servers={}", list((1..=world.nodes).map(controller))),
     };
     let flush = if world.crashes == Crashes::Synced { "log.flush.interval.messages=1" } else { "" };
@@ -64,12 +68,14 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     let scrubs = if world.has(Kind::Scrubs) { "log.scrub.interval.ms=15000\n" } else { "" };
     let rolling = if world.has(Kind::RemovedFiles) || world.has(Kind::Damage) { "log.roll.ms=3000\n" } else { "" };
     let fetches = if world.has(Kind::SmallFetches) { "replica.fetch.max.bytes=600\n" } else { "" };
+    // As with Kafka, a replica that is absent for longer would miss tombstones and markers.
+    let tombstones = if world.is_joined() { "log.cleaner.delete.retention.ms=86400000\n" } else { "" };
     let large = large::properties(world);
     let log_dirs = log_dirs(world).join(",");
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{retention}{share}{tiering}{fetches}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{tombstones}{retention}{share}{tiering}{fetches}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),
@@ -83,7 +89,7 @@ pub(crate) fn format(world: &World, id: i32, directory_id: Uuid, disk: &SimDisk)
     let voters = initial_voters(world);
     let voter = |id: &i32| format!("{id}@{}:{}", controller(*id), kafka_uuid::encode(initial_directory_id(*id)));
     let beginning = match world.quorum {
-        Quorum::Fixed => String::new(),
+        Quorum::Fixed | Quorum::OfKafka => String::new(),
         Quorum::Dynamic if voters.contains(&id) && directory_id == initial_directory_id(id) => {
             format!("{INITIAL_CONTROLLERS}={}\n", list(voters.iter().map(voter)))
         }

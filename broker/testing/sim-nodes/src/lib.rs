@@ -14,6 +14,7 @@ mod faults;
 mod files;
 mod history;
 mod host;
+mod kafka;
 mod large;
 mod mirror;
 mod network;

@@ -17,10 +17,11 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::checks::promises::{Delay, End, Tap};
+use crate::kafka::sessions::Translated;
 use crate::trouble::Trouble;
 use crate::wire::Wire;
-use crate::world::{Capacity, World, nearly};
-use crate::{host, process, trap};
+use crate::world::{Capacity, Kind, World, nearly};
+use crate::{files, host, kafka, process, trap};
 
 /// Until TCP repeats an attempt to connect that got no answer.
 const CONNECT_AGAIN: Duration = Duration::from_secs(1);
@@ -88,7 +89,8 @@ impl Simulated {
     /// The first host that is wanted, and its world.
     fn find(&self, is_wanted: impl Fn(i32) -> bool) -> Option<(i32, Arc<World>)> {
         self.0.iter().find_map(|(site, world)| {
-            let found = (site + 1..=site + world.nodes).find(|id| is_wanted(*id))?;
+            let of_kafka = kafka::CONTROLLERS.into_iter().filter(|_| world.is_joined());
+            let found = (site + 1..=site + world.nodes).chain(of_kafka).find(|id| is_wanted(*id))?;
             Some((found, Arc::clone(world)))
         })
     }
@@ -96,10 +98,7 @@ impl Simulated {
 
 impl Network for Simulated {
     fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Accept>> {
-        let (sender, backlog) = mpsc::unbounded_channel();
-        let before = LISTENERS.lock().insert((host::current(), address.port()), sender);
-        assert!(before.is_none_or(|before| before.is_closed()), "{address} is bound twice");
-        Ok(Box::new(Listening { address, backlog: Mutex::new(backlog) }))
+        Ok(bind(host::current(), address))
     }
 
     fn connect(&self, host: &str, port: u16) -> Later<'static, Box<dyn Connection>> {
@@ -114,7 +113,7 @@ impl Network for Simulated {
             let (delay, capacity) =
                 if from == to { (Duration::ZERO, Capacity::WIDE) } else { (world.draw_delay(), world.capacity) };
             sleep(delay).await;
-            let connected = knock(from, (to, port), delay, capacity);
+            let connected = knock(&world, from, (to, port), delay, capacity);
             sleep(delay).await;
             connected
         })
@@ -134,12 +133,30 @@ impl Network for Simulated {
     }
 }
 
+/// Listens on a port of a host that has no process of its own.
+pub(crate) fn listen(id: i32, port: u16) -> Box<dyn Accept> {
+    bind(id, SocketAddr::new(address(id), port))
+}
+
+fn bind(host: i32, address: SocketAddr) -> Box<dyn Accept> {
+    let (sender, backlog) = mpsc::unbounded_channel();
+    let before = LISTENERS.lock().insert((host, address.port()), sender);
+    assert!(before.is_none_or(|before| before.is_closed()), "{address} is bound twice");
+    Box::new(Listening { address, backlog: Mutex::new(backlog) })
+}
+
 fn hears(from: i32, to: i32) -> bool {
     ![Trouble::Off(to), Trouble::Held(from, to), Trouble::Lost(from, to)].into_iter().any(Trouble::is_present)
 }
 
 /// Gives the listener its end of a new connection, and returns the other end.
-fn knock(from: i32, (to, port): Place, delay: Duration, capacity: Capacity) -> io::Result<Box<dyn Connection>> {
+fn knock(
+    world: &Arc<World>,
+    from: i32,
+    (to, port): Place,
+    delay: Duration,
+    capacity: Capacity,
+) -> io::Result<Box<dyn Connection>> {
     let is_open =
         |listener: &mpsc::UnboundedSender<_>| !listener.is_closed() && !Trouble::Refusing(to, port).is_present();
     let listener =
@@ -151,15 +168,14 @@ fn knock(from: i32, (to, port): Place, delay: Duration, capacity: Capacity) -> i
     links.push(((to, port), Arc::downgrade(&link)));
 
     let caller = SocketAddr::new(address(from), rand::random_range(EPHEMERAL_PORTS));
-    let tap = |end| Tap::new(from, port, end);
-    let called = Connected {
-        link: Arc::clone(&link),
-        side: 1,
-        address: SocketAddr::new(address(to), port),
-        tap: tap(End::Called),
+    let connected = |end, side, address| -> Box<dyn Connection> {
+        let plain = Box::new(Connected { link: Arc::clone(&link), side, address, tap: Tap::new(from, port, end) });
+        let is_translated = world.has(Kind::KafkaSessions) && from != host::CLIENTS && port == files::PORT;
+        if is_translated { Box::new(Translated::new(plain, Arc::clone(world), end)) } else { plain }
     };
-    listener.send((Box::new(called), caller)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-    Ok(Box::new(Connected { link, side: 0, address: caller, tap: tap(End::Caller) }))
+    let called = connected(End::Called, 1, SocketAddr::new(address(to), port));
+    listener.send((called, caller)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+    Ok(connected(End::Caller, 0, caller))
 }
 
 #[derive(Debug)]

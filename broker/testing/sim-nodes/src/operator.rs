@@ -8,6 +8,7 @@ mod backups;
 mod by_hand;
 mod damage;
 mod disks;
+mod joined;
 mod stores;
 
 use std::collections::BTreeSet;
@@ -185,20 +186,27 @@ impl Operator {
     /// Waits until these nodes do their whole part.
     async fn finish(&mut self, nodes: &[i32]) {
         let is_recorded = |id: i32| self.recorded(id).is_some_and(|it| it.is_some() == self.voters.contains(&id));
-        while !nodes.iter().copied().all(is_recorded) {
+        let is_joined = self.cluster.world.is_joined();
+        while !is_joined && !nodes.iter().copied().all(is_recorded) {
             self.read_complaints().await;
             sleep(LOOK_AGAIN).await;
         }
-        *self.cluster.voters.lock() = Some(self.voters.clone());
+        *self.cluster.voters.lock() = (!is_joined).then(|| self.voters.clone());
         // A node that is only a controller serves before the others have looked at its disk. Then they send it the metadata.
         let end = self.cluster.image().map_or(-1, |image| image.offset);
         let cluster = Arc::clone(&self.cluster);
         let lags =
             |id: i32| id > cluster.world.brokers && cluster.machine(id).node().is_none_or(|it| it.image().offset < end);
-        while nodes.iter().any(|id| lags(*id) || cluster.shortcoming(*id).is_some()) {
+        // Under Kafka's controllers, a replica without a log stays in the ISR if it is the last one.
+        let lacks_leader = || is_joined && cluster.image().is_some_and(|image| !joined::leaderless(&image).is_empty());
+        while nodes.iter().any(|id| lags(*id) || cluster.shortcoming(*id).is_some()) || lacks_leader() {
             self.read_complaints().await;
-            self.elect_where_all_logs_are_lost().await;
-            self.give_missing_disks_up().await;
+            if is_joined {
+                self.elect_best_logs().await;
+            } else {
+                self.elect_where_all_logs_are_lost().await;
+                self.give_missing_disks_up().await;
+            }
             self.bring_strays_back().await;
             self.replace_leaders_with_gaps().await;
             sleep(LOOK_AGAIN).await;

@@ -14,8 +14,8 @@ use crate::produce::PARTITIONS;
 use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
-    administrator, aim, checks, configs, consume, faults, large, offsets, operator, outage_table, past, plain, process,
-    produce, proxy, recreation, share, spanning, store, tiering, topics, transactions,
+    administrator, aim, checks, configs, consume, faults, kafka, large, offsets, operator, outage_table, past, plain,
+    process, produce, proxy, recreation, share, spanning, store, tiering, topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -91,6 +91,9 @@ async fn outside(cluster: Arc<Cluster>) {
     let world = &cluster.world;
     let shared = || Arc::clone(&cluster);
     let is_strict = world.is_strict();
+    if world.is_joined() {
+        tokio::spawn(kafka::run(shared()));
+    }
     if is_strict && world.has(Kind::OldLogs) {
         past::prepare(&cluster).await;
     }

@@ -28,6 +28,20 @@ const BROUGHT: [(Kind, Kind); 5] = [
     (Kind::LogDirMoves, Kind::LogDirs),
 ];
 
+/// A joined broker lacks these features, or gives Kafka's weaker guarantees after these faults.
+const NOT_WHILE_JOINED: [Kind; 10] = [
+    Kind::UnsyncedPowerCuts,
+    Kind::Voters,
+    Kind::OldLogs,
+    Kind::Tiering,
+    Kind::OlderCopies,
+    Kind::StoreAccidents,
+    Kind::Restores,
+    Kind::Scrubs,
+    Kind::Damage,
+    Kind::OutageTable,
+];
+
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Kind {
@@ -122,6 +136,10 @@ pub(crate) enum Kind {
     Damage,
     /// Instead of all other faults: one outage of three nodes, of which one stays away or gets a new disk. No seed draws it.
     OutageTable,
+    /// With `--joined`: brokers take each other for Kafkas, and replicate by Kafka's rules.
+    KafkaSessions,
+    /// With `--joined`: Kafka has older request versions and no eligible leader replicas, as 3.9.
+    OldKafka,
     /// With `--mirror`: an operator pauses topics and resumes them.
     Pauses,
     /// With `--mirror`: an unclean election at the source takes records that the copy has.
@@ -150,6 +168,9 @@ pub(crate) struct Choice {
     /// Simulates two clusters. The second one mirrors the first, and takes its place.
     #[arg(long)]
     pub(crate) mirror: bool,
+    /// Lets the brokers join a model of Kafka's controllers.
+    #[arg(long, conflicts_with = "mirror")]
+    pub(crate) joined: bool,
 }
 
 /// How machines may end without an order to.
@@ -172,6 +193,8 @@ pub(crate) enum Quorum {
     Fixed,
     /// In the metadata log, after a format with `--initial-controllers`.
     Dynamic,
+    /// As `Fixed`, but the voters are [Kafka's](crate::kafka), and all nodes are brokers.
+    OfKafka,
 }
 
 /// What the network can carry from one host to another.
@@ -265,7 +288,8 @@ impl Choice {
             (!kinds.is_empty()).then(|| format!("--{option}={}", names.collect::<Vec<_>>().join(",")))
         };
         let mirror = self.mirror.then(|| "--mirror".to_owned());
-        [named("only", &self.only), named("without", &self.without), mirror].into_iter().flatten().collect()
+        let joined = self.joined.then(|| "--joined".to_owned());
+        [named("only", &self.only), named("without", &self.without), mirror, joined].into_iter().flatten().collect()
     }
 }
 
@@ -284,6 +308,8 @@ impl World {
             Kind::LateRequests => !choice.mirror && seed % 7 % 3 == 2,
             Kind::Scrubs => !choice.mirror && seed.is_multiple_of(3),
             Kind::Damage => seed % 6 == 3,
+            Kind::KafkaSessions => choice.joined && !seed.is_multiple_of(3),
+            Kind::OldKafka => choice.joined && seed % 8 >= 5,
             Kind::Standby => choice.mirror && seed % 3 == 2,
             kind if kind.is_of_mirrors() => choice.mirror && of_accidents.random_bool(kind.share(breadth)),
             kind if *kind >= Kind::LogDirs => seed % 2 == 1 && of_accidents.random_bool(kind.share(breadth)),
@@ -301,6 +327,7 @@ impl World {
         // A restore is judged by what its backup has, so nothing else may take records meanwhile.
         let has_restores = kinds.contains(&Kind::Restores);
         kinds.retain(|kind| !(choice.without.contains(kind) || has_restores && *kind == Kind::UnsyncedPowerCuts));
+        kinds.retain(|kind| !(choice.joined && NOT_WHILE_JOINED.contains(kind)));
 
         let is_table = kinds.contains(&Kind::OutageTable);
         let (nodes, brokers, voters) = match random.random_range(0..8) {
@@ -311,8 +338,11 @@ impl World {
             _ => (3, 3, 3),
         };
         let quorum = if random.random() || is_table { Quorum::Fixed } else { Quorum::Dynamic };
+        let (nodes, voters, quorum) =
+            if choice.joined { (brokers, 0, Quorum::OfKafka) } else { (nodes, voters, quorum) };
         let promised = [Crashes::Synced, Crashes::Killed, Crashes::OneMachine(random.random_range(1..=nodes))];
-        let promised = promised[random.random_range(0..promised.len())];
+        // Without eligible leader replicas, the last in-sync replica leads even after a power cut.
+        let promised = promised[random.random_range(0..promised.len() - usize::from(kinds.contains(&Kind::OldKafka)))];
         let crashes = if kinds.contains(&Kind::UnsyncedPowerCuts) || is_table { Crashes::Unsynced } else { promised };
 
         // Drawn in any case: leaving one kind out changes nothing else.
@@ -355,6 +385,10 @@ impl World {
 
     pub(crate) fn has(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
+    }
+
+    pub(crate) fn is_joined(&self) -> bool {
+        self.quorum == Quorum::OfKafka
     }
 
     /// Whether every acknowledgement holds, so that clients may rely on it.

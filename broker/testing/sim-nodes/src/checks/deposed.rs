@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::plain::TOPIC;
-use crate::process;
 use crate::produce::PARTITIONS;
 use crate::trouble::{self, Trouble};
+use crate::{kafka, process};
 
 /// Checks until the trouble is over.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
@@ -42,6 +42,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 /// Whether the active controller and a majority of the voters are well.
 fn has_controller(cluster: &Cluster) -> bool {
+    if cluster.world.is_joined() {
+        return kafka::is_well();
+    }
     let is_well = |id: &i32| cluster.machine(*id).is_well();
     let voters = cluster.voters.lock().clone().unwrap_or_default();
     voters.iter().copied().filter(is_well).count() > voters.len() / 2

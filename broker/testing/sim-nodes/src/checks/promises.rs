@@ -23,7 +23,7 @@ pub(crate) use self::controller::on_start;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::files::CONTROLLER_PORT;
 use crate::world::Kind;
-use crate::{host, proxy};
+use crate::{host, kafka, proxy};
 
 /// The metadata that nodes have shown, by site and offset.
 static IMAGES: Mutex<BTreeMap<(i32, i64), Arc<MetadataImage>>> = Mutex::new(BTreeMap::new());
@@ -72,6 +72,8 @@ pub(crate) struct Tap {
     written: Frames,
     /// The node has written a frame, and has not read one since.
     is_waiting: bool,
+    /// Kafka's controller acts on a request however late it comes, so none is delayed.
+    may_be_late: bool,
     protocol: Protocol,
 }
 
@@ -90,11 +92,17 @@ impl Tap {
             End::Caller => Protocol::Broker(fetch::Follower::default()),
             End::Called => return None,
         };
-        Some(Self { read: Frames::default(), written: Frames::default(), is_waiting: false, protocol })
+        Some(Self {
+            read: Frames::default(),
+            written: Frames::default(),
+            is_waiting: false,
+            may_be_late: port != kafka::PORT,
+            protocol,
+        })
     }
 
     pub(crate) fn on_read(&mut self, bytes: &[u8]) {
-        self.read.0.extend_from_slice(bytes);
+        self.read.add(bytes);
         for frame in &mut self.read {
             self.is_waiting = false;
             match &mut self.protocol {
@@ -106,13 +114,13 @@ impl Tap {
 
     pub(crate) fn on_written(&mut self, bytes: &[u8]) -> Delay {
         let mut delay = Delay::default();
-        self.written.0.extend_from_slice(bytes);
+        self.written.add(bytes);
         for frame in &mut self.written {
             let api_key = match self.protocol {
                 Protocol::Broker(_) => frame.clone().try_get_i16().ok(),
                 Protocol::Controller(_) => controller::split_operation(&frame).map(|(api_key, _)| api_key),
             };
-            if let Some(time) = api_key.and_then(proxy::delay) {
+            if let Some(time) = api_key.filter(|_| self.may_be_late).and_then(proxy::delay) {
                 delay = Delay { time, breaks_connection: true };
             }
 
@@ -122,7 +130,7 @@ impl Tap {
                     follower.on_request(&frame);
                     continue;
                 }
-                Protocol::Broker(_) => {}
+                Protocol::Broker(follower) => follower.on_other_request(),
                 Protocol::Controller(peer) => delay.time += peer.on_written(&frame),
             }
             // Nodes match answers by their order. A node that gives a request up must give the connection up too.
@@ -138,7 +146,13 @@ impl Tap {
 
 /// Cuts bytes into frames. It leaves out the empty ones, which only report progress.
 #[derive(Debug, Default)]
-struct Frames(BytesMut);
+pub(crate) struct Frames(BytesMut);
+
+impl Frames {
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+}
 
 impl Iterator for Frames {
     type Item = Bytes;

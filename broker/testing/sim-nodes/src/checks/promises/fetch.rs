@@ -33,6 +33,8 @@ pub(super) struct Follower {
     asked: BTreeMap<Place, Position>,
     /// What the rows were read for.
     answered: BTreeSet<(Place, Position)>,
+    /// The next response is not that of a fetch.
+    awaits_other: bool,
 }
 
 impl Follower {
@@ -55,8 +57,12 @@ impl Follower {
         }
     }
 
+    pub(super) fn on_other_request(&mut self) {
+        self.awaits_other = true;
+    }
+
     pub(super) fn on_answer(&mut self, frame: &Bytes) {
-        if !self.asked.is_empty() {
+        if !std::mem::take(&mut self.awaits_other) && !self.asked.is_empty() {
             self.read_rows(&mut Reader::new(frame, Encoding::Flexible)).expect("a node has encoded it");
         }
     }
@@ -97,7 +103,7 @@ fn check_epoch((topic_id, index): Place, leader_epoch: i32, broker_epoch: i64) {
 fn followers_fetch(frame: &[u8]) -> Result<Option<FetchRequest>, WireError> {
     let header = &mut Reader::new(frame, Encoding::Plain);
     let (_key, version, _correlation_id) = (header.int16()?, header.int16()?, header.int32()?);
-    if version != FetchRequest::FOLLOWERS_VERSION {
+    if version < FetchRequest::FOLLOWERS_VERSION - 1 {
         return Ok(None);
     }
     let (_client_id, _no_tags) = (header.nullable_str()?, header.int8()?);
