@@ -17,7 +17,6 @@ use milena_coordinator::{
 use milena_protocol::control_record::EndTransactionMarker;
 use milena_protocol::record_batch::BATCH_HEADER_BYTES;
 use milena_protocol::records::BatchBuilder;
-use milena_protocol::types::NO_SEQUENCE;
 use milena_protocol::{Codec, LeaderEpoch, Level, Offset, Timestamp};
 use milena_replica::replica::partition::{AckWait, AppendFailure, Partition, PartitionError, Refusal};
 use milena_storage::error::ProducerStateError;
@@ -512,7 +511,8 @@ fn encode<R: CoordinatorRecord>(
     let mut batch =
         BatchBuilder::with_capacity(BATCH_HEADER_BYTES + 128 * records.len()).compression(codec, Level::DEFAULT);
     if let Some(ProducerIdAndEpoch { producer_id, producer_epoch }) = producer {
-        batch = batch.producer(producer_id, producer_epoch, NO_SEQUENCE).transactional(true);
+        // Nothing checks the sequence. But Kafka's cleaner cannot rewrite a producer's batch that has none.
+        batch = batch.producer(producer_id, producer_epoch, 0).transactional(true);
     }
     let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
     for record in records {

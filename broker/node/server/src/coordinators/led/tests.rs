@@ -1,4 +1,4 @@
-//! What a shard keeps of those who have gone.
+//! The batches that a shard writes, and what it keeps of those who have gone.
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -7,8 +7,10 @@ use kafka_protocol::protocol::StrBytes;
 use milena_config::ServerConfig;
 use milena_coordinator::Client;
 use milena_coordinator::group::GroupShard;
+use milena_coordinator::group::record::GroupRecord;
 use milena_coordinator::group::request::GroupRequest;
 use milena_metadata::decide::Operation;
+use milena_protocol::BatchView;
 use milena_storage::SimDisk;
 use tokio::sync::mpsc;
 
@@ -98,4 +100,13 @@ async fn a_caller_that_goes_away_while_the_log_is_busy_leaves_no_trace() {
     assert_eq!(parked(&led).await, 1, "who waits for others does");
     led.end();
     broker.shutdown().await;
+}
+
+/// Kafka stops compacting `__consumer_offsets` at a transactional batch with a negative sequence.
+#[test]
+fn offsets_of_a_transaction_have_the_sequence_zero() {
+    let producer = Some(ProducerIdAndEpoch { producer_id: 7, producer_epoch: 1 });
+    let tombstone = GroupRecord::GroupMetadata { group: "g".into(), value: None };
+    let bytes = encode(&[tombstone], ValueVersions::LATEST, producer, 0, Codec::None).unwrap();
+    assert_eq!(BatchView::parse(&bytes).unwrap().header().base_sequence, 0);
 }
