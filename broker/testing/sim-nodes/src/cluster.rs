@@ -37,8 +37,8 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(world: Arc<World>, history: History, calm_at: Duration) -> Arc<Self> {
         let voters = files::initial_voters(&world);
-        // A broker joins only if all of its log dirs are formatted, or none. The operator formats only the first.
-        let may_format = !(world.is_joined() && world.has(Kind::LogDirs));
+        // A broker does not join with one of two log dirs formatted, or with a formatted disk that lacks the logs of a Kafka.
+        let may_format = !(world.is_joined() && (world.has(Kind::LogDirs) || world.has(Kind::KafkaSessions)));
         let is_formatted = world.quorum == Quorum::Dynamic || (may_format && rand::random_ratio(2, 3));
         let machine = |id| {
             let machine = Machine::new(id, world.sync_max, files::properties(&world, id, &voters));

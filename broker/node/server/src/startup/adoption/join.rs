@@ -149,6 +149,8 @@ pub(in crate::startup) async fn enter(
 }
 
 fn check(config: &ServerConfig, dirs: Option<&Dirs>, image: &MetadataImage) -> Findings {
+    // If Milena has run last under this id, missing logs are a loss that any start handles, and no sign of a wrong `log.dirs`.
+    let dirs = dirs.filter(|_| image.brokers.get(config.node_id).is_none() || image.runs_kafka(config.node_id));
     let mut findings = match dirs {
         Some(dirs) => check_node(config, dirs, image),
         None => Findings { refusals: security::of_adoption(config, image), warnings: Vec::new() },
