@@ -278,6 +278,9 @@ fn live(
 
     network.nodes().try_for_each(|id| {
         let log = nodes.node(id).log();
+        if let Some(line) = log.lines().find(|line| line.contains("LogCleaningException")) {
+            return Err(format!("Kafka on node {id} cannot compact a log: {line}").into());
+        }
         // No other fault damages a file, whatever errors it may cause.
         match log.lines().find(|line| !options.damage && line.contains("] ERROR ") && line.contains(" is corrupt")) {
             Some(line) => Err(format!("node {id} calls a log corrupt: {line}").into()),

@@ -19,7 +19,8 @@ impl Clients {
     pub(crate) fn records(nodes: &Nodes<'_>, tools: &Tools, random: &mut SmallRng) -> Outcome<Self> {
         nodes.create_topic(records::TOPIC, PARTITIONS)?;
         let java = if random.random() { Some(tools) } else { None };
-        Ok(Self::Records(Records::start(&nodes.bootstrap(), java, random)?))
+        let start = if nodes.is_joined() { Records::start_beside_kafka } else { Records::start };
+        Ok(Self::Records(start(&nodes.bootstrap(), java, random)?))
     }
 
     /// Creates the topics and starts the members of groups.

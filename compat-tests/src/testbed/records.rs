@@ -36,6 +36,9 @@ pub(crate) const TOPIC: &str = "records";
 const PRODUCERS: usize = 2;
 /// So many records of a producer are waiting for their acknowledgements at most.
 const IN_FLIGHT: i32 = 500;
+/// The same if a Kafka may lead. After a change of the leader, Kafka can answer a third batch with OUT_OF_ORDER_SEQUENCE_NUMBER.
+/// librdkafka then raises its producer epoch, and sends the first batch again, although it may be in the log.
+const IN_FLIGHT_TO_KAFKA: i32 = 2;
 /// Between two records of a producer, on average.
 const PAUSE_MS: u64 = 2;
 
@@ -52,6 +55,15 @@ pub(crate) struct Records {
 impl Records {
     /// Starts all clients; with those of Java, if there are tools for them.
     pub(crate) fn start(bootstrap: &str, java: Option<&Tools>, random: &mut SmallRng) -> Outcome<Self> {
+        Self::start_with(IN_FLIGHT, bootstrap, java, random)
+    }
+
+    /// The same for a cluster in which some brokers run Kafka.
+    pub(crate) fn start_beside_kafka(bootstrap: &str, java: Option<&Tools>, random: &mut SmallRng) -> Outcome<Self> {
+        Self::start_with(IN_FLIGHT_TO_KAFKA, bootstrap, java, random)
+    }
+
+    fn start_with(in_flight: i32, bootstrap: &str, java: Option<&Tools>, random: &mut SmallRng) -> Outcome<Self> {
         let mut checker = Checker::default();
         let stop = Arc::new(AtomicBool::new(false));
         // The order is that of one producer in one partition, so that each pair has a name.
@@ -62,7 +74,8 @@ impl Records {
         let java = java.map(|tools| JavaClient::start(tools, bootstrap, random.random(), names())).transpose()?;
         let mut producers = Vec::new();
         for _ in 0..PRODUCERS {
-            let producing = Producing { bootstrap: bootstrap.to_owned(), names: names(), stop: Arc::clone(&stop) };
+            let producing =
+                Producing { bootstrap: bootstrap.to_owned(), names: names(), in_flight, stop: Arc::clone(&stop) };
             let random = SmallRng::from_rng(random);
             producers.push(thread::spawn(move || producing.run(random)));
         }
@@ -170,6 +183,8 @@ struct Producing {
     bootstrap: String,
     /// The checker's name for this producer in each partition.
     names: Vec<usize>,
+    /// Maximum records without an acknowledgement.
+    in_flight: i32,
     stop: Arc<AtomicBool>,
 }
 
@@ -192,7 +207,7 @@ impl Producing {
         flush(&producer)?;
         while !self.stop.load(Ordering::Acquire) {
             thread::sleep(Duration::from_millis(random.random_range(0..=2 * PAUSE_MS)));
-            if producer.in_flight_count() >= IN_FLIGHT {
+            if producer.in_flight_count() >= self.in_flight {
                 continue;
             }
             self.send(&producer, random.random_range(0..self.names.len()), &mut next, &mut random)?;
