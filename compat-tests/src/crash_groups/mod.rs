@@ -38,6 +38,7 @@ use crate::{
     crash::{Plan, Progress},
     print_line,
     raw::route::to_coordinator,
+    testbed::records::IN_FLIGHT_TO_KAFKA,
 };
 use checker::Checker;
 use copier::Copier;
@@ -198,6 +199,8 @@ pub(crate) struct World {
     checked: usize,
     /// None while all come to rest.
     source: Option<Client>,
+    /// Maximum records of the source's producer without an acknowledgement.
+    in_flight: i32,
     copiers: Vec<Client>,
     readers: Vec<(Group, Client)>,
     outsiders: Vec<Client>,
@@ -208,15 +211,20 @@ pub(crate) struct World {
 impl World {
     /// Starts all clients.
     pub(crate) fn start(bootstrap: &str, random: &mut SmallRng) -> Self {
-        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], random)
+        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], source::IN_FLIGHT, random)
+    }
+
+    /// The same for a cluster in which some brokers run Kafka.
+    pub(crate) fn start_beside_kafka(bootstrap: &str, random: &mut SmallRng) -> Self {
+        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], IN_FLIGHT_TO_KAFKA, random)
     }
 
     /// Starts copiers with librdkafka's default settings, and no other group.
     pub(crate) fn of_default_copiers(bootstrap: &str, random: &mut SmallRng) -> Self {
-        Self::of_groups(bootstrap, vec![Group { settings: Settings::Default, ..COPIERS }], random)
+        Self::of_groups(bootstrap, vec![Group { settings: Settings::Default, ..COPIERS }], source::IN_FLIGHT, random)
     }
 
-    fn of_groups(bootstrap: &str, groups: Vec<Group>, random: &mut SmallRng) -> Self {
+    fn of_groups(bootstrap: &str, groups: Vec<Group>, in_flight: i32, random: &mut SmallRng) -> Self {
         let history = History::default();
         let (told, seen) =
             ((bootstrap.to_owned(), history.clone(), groups.clone()), (bootstrap.to_owned(), history.clone()));
@@ -230,6 +238,7 @@ impl World {
         let mut world = Self {
             bootstrap: bootstrap.to_owned(),
             source: None,
+            in_flight,
             checker: Checker::new(STABLE_WITHIN),
             groups,
             checked: 0,
@@ -247,8 +256,9 @@ impl World {
     }
 
     fn new_source(&self, random: &mut SmallRng) -> Client {
+        let in_flight = self.in_flight;
         let (bootstrap, history, mut random) = self.for_a_client(random);
-        Client::start(move |stop| source::produce(&bootstrap, &history, &mut random, stop))
+        Client::start(move |stop| source::produce(&bootstrap, in_flight, &history, &mut random, stop))
     }
 
     fn new_copier(&self, index: usize, random: &mut SmallRng) -> Client {

@@ -21,7 +21,7 @@ use crate::Outcome;
 /// Between two records, on average.
 const PAUSE_MS: u64 = 8;
 /// So many records are waiting for their acknowledgements at most: enough while the broker is away.
-const IN_FLIGHT: i32 = 200;
+pub(crate) const IN_FLIGHT: i32 = 200;
 
 /// Writes down the acknowledgements.
 struct Acknowledgements(History);
@@ -43,14 +43,20 @@ impl ProducerContext for Acknowledgements {
 }
 
 /// Produces until it is told to stop and everything is acknowledged.
-pub(crate) fn produce(bootstrap: &str, history: &History, random: &mut SmallRng, stop: &AtomicBool) -> Outcome {
+pub(crate) fn produce(
+    bootstrap: &str,
+    in_flight: i32,
+    history: &History,
+    random: &mut SmallRng,
+    stop: &AtomicBool,
+) -> Outcome {
     let producer: ThreadedProducer<Acknowledgements> = client(bootstrap)
         .set("enable.idempotence", "true")
         .set("linger.ms", "2")
         .create_with_context(Acknowledgements(history.clone()))?;
     while !stop.load(Ordering::Acquire) {
         std::thread::sleep(Duration::from_millis(random.random_range(0..=2 * PAUSE_MS)));
-        if producer.in_flight_count() >= IN_FLIGHT {
+        if producer.in_flight_count() >= in_flight {
             continue;
         }
         let name = history.new_name();

@@ -7,11 +7,15 @@ use super::{
     nodes::Nodes,
     records::{self, Records},
 };
-use crate::{Outcome, cluster::Tools, crash_groups};
+use crate::{
+    Outcome,
+    cluster::Tools,
+    crash_groups::{self, World},
+};
 
 pub(crate) enum Clients {
     Records(Records),
-    Groups(crash_groups::World),
+    Groups(World),
 }
 
 impl Clients {
@@ -26,7 +30,8 @@ impl Clients {
     /// Creates the topics and starts the members of groups.
     pub(crate) fn groups(nodes: &Nodes<'_>, random: &mut SmallRng) -> Outcome<Self> {
         crash_groups::TOPICS.iter().try_for_each(|topic| nodes.create_topic(topic, PARTITIONS))?;
-        Ok(Self::Groups(crash_groups::World::start(&nodes.bootstrap(), random)))
+        let start = if nodes.is_joined() { World::start_beside_kafka } else { World::start };
+        Ok(Self::Groups(start(&nodes.bootstrap(), random)))
     }
 
     /// The topics that they use.

@@ -38,7 +38,7 @@ const PRODUCERS: usize = 2;
 const IN_FLIGHT: i32 = 500;
 /// The same if a Kafka may lead. After a change of the leader, Kafka can answer a third batch with OUT_OF_ORDER_SEQUENCE_NUMBER.
 /// librdkafka then raises its producer epoch, and sends the first batch again, although it may be in the log.
-const IN_FLIGHT_TO_KAFKA: i32 = 2;
+pub(crate) const IN_FLIGHT_TO_KAFKA: i32 = 2;
 /// Between two records of a producer, on average.
 const PAUSE_MS: u64 = 2;
 
