@@ -41,6 +41,8 @@ pub(crate) struct Copier {
     history: History,
     transactional_id: String,
     settings: Settings,
+    /// It flushes before an abort. Otherwise Kafka may take a batch of the next transaction for a duplicate (decision 17).
+    flushes: bool,
     random: SmallRng,
     consumer: Member,
     producer: ThreadedProducer<Trace>,
@@ -55,6 +57,7 @@ impl Copier {
         history: &History,
         group: Group,
         transactional_id: String,
+        flushes: bool,
         random: SmallRng,
     ) -> Outcome<Self> {
         let (producer, name) = producer(bootstrap, &transactional_id, history, group.settings)?;
@@ -63,6 +66,7 @@ impl Copier {
             history: history.clone(),
             transactional_id,
             settings: group.settings,
+            flushes,
             random,
             consumer: join(bootstrap, history, group)?,
             producer,
@@ -147,6 +151,9 @@ impl Copier {
 
     fn abort(&mut self, transaction: usize, copies: usize) -> Outcome {
         self.history.record(Event::Ending { transaction, end: End::Abort, copies });
+        if self.flushes {
+            self.producer.flush(PATIENCE)?;
+        }
         match repeat(self.settings, || self.producer.abort_transaction(CALL))? {
             Called::Done => self.history.record(Event::Ended { transaction, end: End::Abort }),
             Called::MustAbort | Called::Dead => return self.start_anew(),

@@ -199,8 +199,8 @@ pub(crate) struct World {
     checked: usize,
     /// None while all come to rest.
     source: Option<Client>,
-    /// Maximum records of the source's producer without an acknowledgement.
-    in_flight: i32,
+    /// Some brokers run Kafka. The producers then avoid what makes Kafka repeat or drop librdkafka's records.
+    has_kafka: bool,
     copiers: Vec<Client>,
     readers: Vec<(Group, Client)>,
     outsiders: Vec<Client>,
@@ -211,20 +211,20 @@ pub(crate) struct World {
 impl World {
     /// Starts all clients.
     pub(crate) fn start(bootstrap: &str, random: &mut SmallRng) -> Self {
-        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], source::IN_FLIGHT, random)
+        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], false, random)
     }
 
     /// The same for a cluster in which some brokers run Kafka.
     pub(crate) fn start_beside_kafka(bootstrap: &str, random: &mut SmallRng) -> Self {
-        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], IN_FLIGHT_TO_KAFKA, random)
+        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], true, random)
     }
 
     /// Starts copiers with librdkafka's default settings, and no other group.
     pub(crate) fn of_default_copiers(bootstrap: &str, random: &mut SmallRng) -> Self {
-        Self::of_groups(bootstrap, vec![Group { settings: Settings::Default, ..COPIERS }], source::IN_FLIGHT, random)
+        Self::of_groups(bootstrap, vec![Group { settings: Settings::Default, ..COPIERS }], false, random)
     }
 
-    fn of_groups(bootstrap: &str, groups: Vec<Group>, in_flight: i32, random: &mut SmallRng) -> Self {
+    fn of_groups(bootstrap: &str, groups: Vec<Group>, has_kafka: bool, random: &mut SmallRng) -> Self {
         let history = History::default();
         let (told, seen) =
             ((bootstrap.to_owned(), history.clone(), groups.clone()), (bootstrap.to_owned(), history.clone()));
@@ -238,7 +238,7 @@ impl World {
         let mut world = Self {
             bootstrap: bootstrap.to_owned(),
             source: None,
-            in_flight,
+            has_kafka,
             checker: Checker::new(STABLE_WITHIN),
             groups,
             checked: 0,
@@ -256,15 +256,17 @@ impl World {
     }
 
     fn new_source(&self, random: &mut SmallRng) -> Client {
-        let in_flight = self.in_flight;
+        let in_flight = if self.has_kafka { IN_FLIGHT_TO_KAFKA } else { source::IN_FLIGHT };
         let (bootstrap, history, mut random) = self.for_a_client(random);
         Client::start(move |stop| source::produce(&bootstrap, in_flight, &history, &mut random, stop))
     }
 
     fn new_copier(&self, index: usize, random: &mut SmallRng) -> Client {
         let (bootstrap, history, random) = self.for_a_client(random);
-        let (group, transactional_id) = (self.groups[0], format!("copier-{index}"));
-        Client::start(move |stop| Copier::start(&bootstrap, &history, group, transactional_id, random)?.copy(stop))
+        let (group, transactional_id, flushes) = (self.groups[0], format!("copier-{index}"), self.has_kafka);
+        Client::start(move |stop| {
+            Copier::start(&bootstrap, &history, group, transactional_id, flushes, random)?.copy(stop)
+        })
     }
 
     fn new_reader(&self, group: Group, random: &mut SmallRng) -> Client {
