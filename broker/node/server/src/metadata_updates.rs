@@ -32,10 +32,13 @@ pub(crate) async fn apply_all(
 ) {
     log_new_credentials(&ScramImage::default(), &node.image().scram);
     let mut isr_log = IsrLog::default();
+    // A change must not postpone the retry: Kafka's controller writes a record twice a second.
+    let mut retry_at = None;
     loop {
         let retry = async {
             node.replicas.has_waiting_logs().await;
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep_until(*retry_at.get_or_insert_with(|| tokio::time::Instant::now() + RETRY)).await;
+            retry_at = None;
         };
         let change = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
