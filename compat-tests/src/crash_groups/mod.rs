@@ -214,7 +214,7 @@ impl World {
         Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], false, random)
     }
 
-    /// The same for a cluster in which some brokers run Kafka.
+    /// Starts all clients on a cluster in which some brokers run Kafka.
     pub(crate) fn start_beside_kafka(bootstrap: &str, random: &mut SmallRng) -> Self {
         Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], true, random)
     }

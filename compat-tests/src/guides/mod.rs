@@ -51,7 +51,7 @@ pub(crate) fn run(tools: &Tools, only: Option<&str>, all: bool) -> bool {
     side_by_side::run("guides", &pages, only, |name, path| follow(name, &read(path)?, tools, Release::V4_4_0))
 }
 
-/// A page in `docs/guides`, by its path without the extension.
+/// Reads a guide. `path` is relative to `docs/guides`, and has no extension.
 pub(crate) fn read(path: &str) -> Outcome<Page> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
     Ok(Page::parse(&fs::read_to_string(folder.join(path).with_extension("md"))?))

@@ -77,7 +77,7 @@ impl Clients {
         Self::connect(&site.tools, [site.bootstrap(), site.bootstrap_with_scram()], protocol)
     }
 
-    /// The same for brokers that have the [`TOPICS`]. `protocol` is that of Java's group.
+    /// Starts the clients on a cluster that already has the [`TOPICS`]. `protocol` is the Java consumer's `group.protocol`.
     pub(super) fn connect(tools: &Tools, [bootstrap, with_scram]: [String; 2], protocol: &str) -> Outcome<Self> {
         let arguments = [bootstrap.clone(), with_scram, protocol.to_owned()];
         let java = java::start_beside(tools, "MovingClients", &arguments)?;

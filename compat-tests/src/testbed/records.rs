@@ -36,7 +36,7 @@ pub(crate) const TOPIC: &str = "records";
 const PRODUCERS: usize = 2;
 /// So many records of a producer are waiting for their acknowledgements at most.
 const IN_FLIGHT: i32 = 500;
-/// The same if a Kafka may lead. After a change of the leader, Kafka can answer a third batch with OUT_OF_ORDER_SEQUENCE_NUMBER.
+/// The limit if a Kafka broker may lead. After a leader change, Kafka can answer a third batch with OUT_OF_ORDER_SEQUENCE_NUMBER.
 /// librdkafka then raises its producer epoch, and sends the first batch again, although it may be in the log.
 pub(crate) const IN_FLIGHT_TO_KAFKA: i32 = 2;
 /// Between two records of a producer, on average.
@@ -58,7 +58,7 @@ impl Records {
         Self::start_with(IN_FLIGHT, bootstrap, java, random)
     }
 
-    /// The same for a cluster in which some brokers run Kafka.
+    /// Starts all clients on a cluster in which some brokers run Kafka.
     pub(crate) fn start_beside_kafka(bootstrap: &str, java: Option<&Tools>, random: &mut SmallRng) -> Outcome<Self> {
         Self::start_with(IN_FLIGHT_TO_KAFKA, bootstrap, java, random)
     }

@@ -1,6 +1,6 @@
 //! With `--joined`: a model of Apache Kafka's controllers, which the brokers join (`docs/joining.md`).
 //!
-//! Three controllers share one log, so Raft itself is not simulated. Brokers see what it causes: records that are not committed
+//! Three controllers share one log, so Raft itself is not simulated. Brokers still see Raft's effects: records that are not committed
 //! yet, elections that drop such records, and snapshots. The controllers run as tasks of the clients' host.
 
 mod quorum;

@@ -1,6 +1,6 @@
 //! `compat joining-guide`: `docs/guides/joining-kafka.md` runs word for word, while Java and librdkafka clients run.
 //!
-//! The guide has a network of its own, so its shell starts the clients. Transactions are open during each of its steps.
+//! The guide runs in its own network namespace, so its shell must start the clients. Transactions are open during each of its steps.
 
 use std::{env, fmt::Write as _, io};
 

@@ -76,7 +76,7 @@ pub(super) fn encode(header: (&impl Encodable, i16), body: (&impl Encodable, i16
     frame.freeze()
 }
 
-/// Serves until it is dropped, which closes its connections.
+/// Serves the requests to controller `id`. Dropping the future closes the controller's connections.
 pub(super) async fn run(id: i32, quorum: Arc<Mutex<Quorum>>) {
     let (listener, mut connections) = (network::listen(id, PORT), JoinSet::new());
     while let Ok((connection, _)) = listener.accept().await {
