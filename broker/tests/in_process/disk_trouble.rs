@@ -338,6 +338,26 @@ fn a_full_disk_refuses_producers_and_recovers_by_itself() {
     broker.stop();
 }
 
+/// Kafka's controller changes the metadata twice a second, so a joined broker never sees a pause.
+#[test]
+fn a_log_that_lacked_room_is_created_while_the_metadata_keeps_changing() {
+    let disks = Disks::new(4);
+    let broker = start(&disks, "/one");
+    let mut client = broker.connect();
+    disks.logs.fail_after(0, Fault::Full);
+    client.create_topic("t", 1, &[]);
+    assert_ne!(client.produce("t", 0, b"refused").0, 0);
+
+    disks.logs.heal();
+    let mut cleaner_backoff_ms = 15_000;
+    until_equal(&(0, 0), || {
+        cleaner_backoff_ms += 1;
+        assert_eq!(client.set_broker_config("log.cleaner.backoff.ms", &cleaner_backoff_ms.to_string()), 0);
+        client.produce("t", 0, b"first")
+    });
+    broker.stop();
+}
+
 /// A byte that rotted while the broker was down sits in the page cache like any other when it is read, and was sent.
 #[test]
 fn a_damaged_batch_is_never_sent_and_takes_its_partition_offline_alone() {
