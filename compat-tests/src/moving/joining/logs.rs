@@ -143,6 +143,29 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
     until_values(site, "old", &["second", "third"])
 }
 
+/// Milena replaces a Kafka whose disk has failed, and is killed while the controller still refuses its registration.
+pub(super) fn new_disk(site: &mut Site) -> Outcome {
+    begin(site)?;
+    create_topic(site, "kept", &format!("--replica-assignment {MILENA}:{KAFKA}"))?;
+    write(site, MILENA, "kept", "-1", "first\n")?;
+    // A missing only replica is what forbids a start on a Kafka's directories.
+    tool(site, &format!("topics --create --topic lost --replica-assignment {KAFKA}"))?;
+    write(site, KAFKA, "lost", "-1", "first\n")?;
+
+    site.kill(&[KAFKA])?;
+    let dir = site.node(KAFKA).data_dir();
+    fs::remove_dir_all(&dir)?;
+    site.launch(Milena, &[KAFKA])?;
+    until(|| require(dir.join("meta.properties").exists(), "the formatted log dir"))?;
+    site.kill(&[KAFKA])?;
+
+    site.launch(Milena, &[KAFKA])?;
+    site.node_mut(KAFKA).until_it_answers()?;
+    until_partition(site, (KAFKA, "kept"), "is whole", |it| it.isr_nodes.len() == 2)?;
+    site.stop(&[MILENA])?;
+    until_values(site, "kept", &["first"])
+}
+
 /// The options of the command with which Milena's warning says that its losses are accepted.
 fn until_warned(site: &Site) -> Outcome<String> {
     until(|| {

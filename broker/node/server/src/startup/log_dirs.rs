@@ -106,10 +106,10 @@ pub(super) async fn open(
         }
         if *path == config.metadata_log_dir && config.log_dirs.len() > 1 {
             // It may leave `log.dirs` later. A full disk gets the key at a later startup.
-            _ = format(&mut dir, config.node_id, cluster_id.as_deref(), quorum_id::claim);
+            _ = format(&mut dir, config, cluster_id.as_deref(), quorum_id::claim);
         }
         let adjust = if is_of_first && dir.meta_properties().is_none() { quorum_id::disclaim } else { |_: &mut _| {} };
-        match format(&mut dir, config.node_id, cluster_id.as_deref(), adjust).map_err(LogDirError::from) {
+        match format(&mut dir, config, cluster_id.as_deref(), adjust).map_err(LogDirError::from) {
             Ok(id) => found.push(FoundDir { path: path.clone(), dir: Some((dir, id)) }),
             Err(error) if may_be_left_out(config, path, &error) => {
                 unusable.push((path, error));
@@ -135,7 +135,7 @@ pub(super) async fn open(
         separate_home = Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
     }
     if let Some(home) = &mut separate_home {
-        format(home, config.node_id, cluster_id.as_deref(), |meta| match first_id {
+        format(home, config, cluster_id.as_deref(), |meta| match first_id {
             _ if !is_of_first => {
                 if (has_lost_metadata || (has_run && config.is_one_of_several())) && meta.directory_id != first_id {
                     // As `--no-initial-controllers`. With this key, an earlier release takes the same id.
@@ -372,7 +372,7 @@ fn check_metas<'a>(
 /// Writes what `meta.properties` lacks, and what `adjust` changes. Returns the directory's id before that.
 fn format(
     dir: &mut LogDir,
-    node_id: i32,
+    config: &ServerConfig,
     cluster_id: Option<&str>,
     adjust: impl FnOnce(&mut MetaProperties),
 ) -> Result<Uuid, DiskError> {
@@ -380,9 +380,10 @@ fn format(
     let id = known.as_ref().and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
     let mut meta = MetaProperties {
         version: 1,
-        is_guarded: known.as_ref().is_some_and(|meta| meta.is_guarded),
+        // Without the guard, the next start of a joined broker would take a new directory for a Kafka's that lacks its logs.
+        is_guarded: config.joins_kafka() || known.as_ref().is_some_and(|meta| meta.is_guarded),
         cluster_id: cluster_id.map(str::to_owned),
-        node_id: Some(node_id),
+        node_id: Some(config.node_id),
         directory_id: Some(id),
         other: known.as_ref().map(|meta| meta.other.clone()).unwrap_or_default(),
     };
