@@ -184,7 +184,14 @@ impl Link {
             if error.kind() == io::ErrorKind::PermissionDenied {
                 peers.refusals.note_failed_authentication(&format!("{host}:{port}"), &error.to_string());
             }
-            LinkError::NotSent(error.to_string())
+            // Kafka's controller cannot read the greeting, and closes the connection.
+            let may_be_kafka = peers.role == Role::Observer && error.kind() == io::ErrorKind::UnexpectedEof;
+            let hint = if may_be_kafka {
+                "; if it is an Apache Kafka controller, this broker needs adoption.join=true"
+            } else {
+                ""
+            };
+            LinkError::NotSent(format!("{error}{hint}"))
         })
     }
 

@@ -299,7 +299,7 @@ kinds! {
         consequence: "The broker leads no partitions and serves no clients.",
         cure: "Start the broker with the same node.id and log dirs: with another id, the cluster treats it as a new \
             broker. If the broker is already running, read its log: its disk may be full, or it may be unable to reach \
-            the controllers.",
+            the controllers. If the broker is gone for good, remove it with milena decommission.",
     }
     READS_REFUSED "reads-refused" Error {
         title: "A broker rejects reads, because it cannot confirm that it is still the leader of its partitions",

@@ -66,6 +66,7 @@ const CASES: &[(&str, Case)] = &[
     ("lost-log-3.9", (Layout { release: V3_9_1, ..PAIR }, logs::lost_log)),
     ("lost-segment-4.4", (PAIR, logs::lost_segment)),
     ("new-disk-4.4", (PAIR, logs::new_disk)),
+    ("mistakes-4.4", (PAIR, steps::mistakes)),
     ("rule-newest-fetch", (PAIR, rules::only_the_newest_fetch_is_answered)),
     ("rule-committed-metadata", (PATIENT_VOTERS, rules::uncommitted_metadata_is_ignored)),
     ("rule-eligible-log", (PAIR, rules::a_lost_log_is_not_eligible)),

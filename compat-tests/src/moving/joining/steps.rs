@@ -1,10 +1,10 @@
 //! Brokers change their program one at a time, under living clients with open transactions.
 
-use std::{thread, time::Duration};
+use std::{fs, thread, time::Duration};
 
 use rand::{Rng as _, seq::IndexedRandom as _};
 
-use super::{active_controller, balance, begin, replicas};
+use super::{KAFKA, MILENA, active_controller, balance, begin, replicas, tool, until_values, write};
 use crate::{
     Outcome,
     cluster::Release,
@@ -16,7 +16,7 @@ use crate::{
         trips::{Trip, kafka_does_not_start},
     },
     print_line, seeded,
-    zookeeper::setup::until,
+    zookeeper::setup::{require, until},
 };
 
 const ROUNDS: usize = 20;
@@ -126,4 +126,35 @@ fn cause(site: &mut Site, fault: Fault, id: usize, side: Side) -> Outcome {
             site.node(id).thaw()
         }
     }
+}
+
+/// An operator forgets the key, copies a running broker's id, and asks for the guard. Then the broker is taken out again.
+pub(super) fn mistakes(site: &mut Site) -> Outcome {
+    let says = |said: String, words: &str| require(said.contains(words), &format!("{words:?} in {said}"));
+    let dry_run = |site: &Site| site.said_beside(MILENA, "adopt --dry-run", 1);
+    let dir = site.node(MILENA).data_dir();
+    site.format()?;
+    site.start(Kafka, &[1, KAFKA])?;
+
+    fs::remove_dir_all(&dir)?;
+    site.node(MILENA).add_settings("adoption.join=false\n")?;
+    says(dry_run(site)?, "set adoption.join=true")?;
+    site.launch(Milena, &[MILENA])?;
+    until(|| says(site.said(MILENA), "this broker needs adoption.join=true"))?;
+    site.kill(&[MILENA])?;
+    site.node(MILENA).add_settings("adoption.join=true\n")?;
+    says(dry_run(site)?, "give it empty log dirs")?;
+
+    fs::remove_dir_all(&dir)?;
+    site.node(MILENA).add_settings(&format!("node.id={KAFKA}\n"))?;
+    says(dry_run(site)?, "Give a new broker a new node.id")?;
+    site.node(MILENA).add_settings(&format!("node.id={MILENA}\n"))?;
+    site.start(Milena, &[MILENA])?;
+    says(tool(site, "guard").err().ok_or("a guard was added")?.to_string(), "Milena brokers are joined")?;
+
+    tool(site, &format!("topics --create --topic trial --replica-assignment {MILENA}"))?;
+    write(site, MILENA, "trial", "-1", "first\n")?;
+    tool(site, &format!("decommission {MILENA} --yes"))?;
+    site.kill(&[MILENA])?;
+    until_values(site, "trial", &["first"])
 }

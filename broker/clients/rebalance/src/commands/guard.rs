@@ -39,7 +39,9 @@ impl Guard {
                 check(answer.error_code, answer.error_message.as_ref())?;
                 answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
             });
-            updated.await?;
+            if let Err(error) = updated.await {
+                return Err(client.explain_if_joined("milena guard", error).await);
+            }
             say("The nodes now guard their directories so that Apache Kafka cannot start on them by mistake. A \
                 stopped node gets this protection at its next startup.");
             say("Apache Kafka can start on these directories only after milena storage release has been run on them.");

@@ -84,8 +84,9 @@ fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Refusa
         ),
         (
             has_own_metadata || disk.exists(&home.join(ADOPTING))?,
-            "This node has migrated to Milena's own controllers, or has begun to",
-            "Remove adoption.join from the configuration",
+            "This node has Milena's own metadata, from a migration or from a start without adoption.join",
+            "After a migration, remove adoption.join from the configuration. If this is a new broker without partitions, \
+             give it empty log dirs",
         ),
     ];
     let found = problems.into_iter().filter(|(is_found, ..)| *is_found);
@@ -209,12 +210,17 @@ pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehea
     report.push(format!("Brokers that run Apache Kafka: {of_kafka:?}, and Milena: {of_milena:?}"));
     let is_here =
         |id: &Uuid| log_dirs.iter().any(|dir| dir.meta_properties().is_some_and(|it| it.directory_id == Some(*id)));
-    if image.brokers.get(config.node_id).is_some_and(|broker| !broker.log_dirs.iter().any(is_here)) {
-        findings.warnings.push(format!(
-            "Broker {} is registered with other log dirs. Milena would take its place without its records. Give a new \
-             broker a new node.id",
-            config.node_id
-        ));
+    let id = config.node_id;
+    if image.brokers.get(id).is_some_and(|broker| !broker.log_dirs.iter().any(is_here)) {
+        let reason =
+            format!("Broker {id} is registered with other log dirs. Milena would take its place without its records");
+        let problem = Refusal::new(reason, "Give a new broker a new node.id");
+        // A stopped broker may have got a new disk.
+        if image.brokers.is_active(id) {
+            findings.refusals.push(problem);
+        } else {
+            findings.warnings.push(problem.to_string());
+        }
     }
     findings.warnings.extend(Box::pin(super::differences::from_kafka(&config, &image)).await);
     findings.warnings.extend(join::OFF_WHILE_JOINED.map(|what| format!("Off while joined: {what}")));
@@ -243,6 +249,7 @@ pub(super) async fn rehearse_release(mut config: ServerConfig, dirs: &Dirs) -> R
 
 /// Gives the directories of a stopped broker to Kafka. No other node takes part.
 pub(super) async fn release(mut config: ServerConfig, mut dirs: Dirs, say: fn(&str)) -> Result<(), Error> {
+    say("Reading the metadata from Apache Kafka's controllers.");
     for warning in accept(check_release(&mut config, &dirs).await?)? {
         say(&format!("warning: {warning}"));
     }

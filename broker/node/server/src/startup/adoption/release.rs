@@ -263,8 +263,9 @@ impl Party for Release {
 
     fn report_wait(&self, nodes: &str) {
         (self.say)(&format!(
-            "Waiting for {nodes}. Stop Milena and run this command on every node, or list the nodes that no longer \
-             exist with --gone. If the other nodes are already released to Kafka, start Kafka on them."
+            "Waiting for {nodes}. Stop Milena and run this command on all nodes at the same time, or list the nodes \
+             that no longer exist with --gone. If the other nodes are already released to Kafka, start Kafka on \
+             them."
         ));
     }
 }

@@ -219,5 +219,6 @@ fn nothing_to_adopt(config: &ServerConfig, disk: &dyn Disk) -> Error {
         return format!("{} already contains Milena's metadata, so there is nothing to adopt", home.display()).into();
     }
     let reason = format!("{} contains no Apache Kafka metadata", home.display());
-    Refusal::new(reason, "Check log.dirs, metadata.log.dir and zookeeper.connect").into()
+    let remedy = "Check log.dirs, metadata.log.dir and zookeeper.connect. To add a broker to a running Kafka, set adoption.join=true";
+    Refusal::new(reason, remedy).into()
 }
