@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use milena::fetch::read::checked;
+use milena::replica::committer::{Commit as _, Need};
 use milena::replica::directories::{Directories, FoundDir};
 use milena::replica::host::Host;
 use milena::replica::partition::{
@@ -454,4 +455,16 @@ fn delete_records_ends_with_the_leadership() {
     });
     assert!(matches!(run(deleted), Err(PartitionError::Refused(Refusal::NotLeader))));
     assert_eq!(partition.reader().log_start_offset(), 0);
+}
+
+/// A repair revives a replica while the sync of its new segment runs. That sync once took it offline again, until a restart.
+#[test]
+fn a_sync_of_an_offline_replica_does_not_undo_its_revival() {
+    let Fixture { host, partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, OTHER, 1, &[OTHER]);
+    assert_eq!([partition.fail(), partition.fail()], [true, false]);
+
+    host.following.set_leader(partition, Some(OTHER));
+    assert!(!partition.commit(Need::Awaited, NOW));
+    assert!(!host.following.divide(OTHER, 1)[0].is_empty(), "it still follows");
 }

@@ -335,14 +335,15 @@ impl Partition {
         self.end(PartitionCore::on_deleted);
     }
 
-    /// Without the append lock, which a disk that does not answer may hold.
-    fn end(&self, event: fn(&mut PartitionCore)) {
-        {
-            let mut core = self.core.lock();
-            event(&mut core);
-            self.publish(&core);
-        }
+    /// Returns the standing before. It works without the append lock, which a disk that does not answer may hold.
+    fn end(&self, event: fn(&mut PartitionCore)) -> Standing {
+        let mut core = self.core.lock();
+        let before = self.published.borrow().standing;
+        event(&mut core);
+        self.publish(&core);
+        // Under the lock, so that it cannot undo a revival.
         self.host.following.set_leader(self, None);
+        before
     }
 
     /// The core hears where the log stands. A log that went offline without having been closed has met a failing disk.

@@ -30,9 +30,7 @@ impl Replicas {
         if !directories.any_offline() {
             return Vec::new();
         }
-        for partition in self.all().iter().filter(|partition| partition.is_offline()) {
-            partition.fail();
-        }
+        self.all().iter().for_each(|partition| partition.fail_with_log_dir());
         let offline = directories.iter().filter(|directory| directory.health.is_offline() && !directory.id.is_nil());
         offline.map(|directory| directory.id).collect()
     }

@@ -11,12 +11,20 @@ use milena_storage::error::CorruptFile;
 use super::{Partition, PartitionError, Refusal};
 
 impl Partition {
-    /// Takes the partition offline, and answers the requests that wait for it.
-    pub fn fail(&self) {
-        let had_failed = self.published.borrow().standing == Standing::Failed;
-        self.end(PartitionCore::on_failed);
-        if !had_failed {
+    /// Takes the partition offline, and answers the requests that wait for it. Returns false if it had failed already.
+    /// An earlier look at [`Partition::is_offline`] cannot tell that, because a repair may revive the replica at any time.
+    pub fn fail(&self) -> bool {
+        let is_new = self.end(PartitionCore::on_failed) != Standing::Failed;
+        if is_new {
             self.host.unreported.add([self.topic_id]);
+        }
+        is_new
+    }
+
+    /// Takes the partition offline if its log dir is.
+    pub(in crate::replica) fn fail_with_log_dir(&self) {
+        if self.directory().health.is_offline() {
+            self.fail();
         }
     }
 
@@ -27,15 +35,15 @@ impl Partition {
 
     /// The log holds other bytes than were written. It is neither read nor written until it is healed.
     pub fn on_damage(&self, damage: &CorruptFile) -> PartitionError {
-        let (goes_offline, error) = (!self.is_offline(), self.fail_alone(damage));
-        self.host.on_corrupt_read(self.place(), damage, goes_offline);
-        error
+        self.host.on_corrupt_read(self.place(), damage, self.fail_alone(damage));
+        Refusal::Offline.into()
     }
 
     /// A bug has shown in the log, its replication, its tier or its coordinator. No record is added or removed any more.
     pub fn on_broken_invariant(&self, broken: &BrokenInvariant) -> PartitionError {
         self.host.change_findings(self.place(), |findings| findings.is_offline = false);
-        self.fail_alone(broken)
+        self.fail_alone(broken);
+        Refusal::Offline.into()
     }
 
     /// Lets a replica follow again whose damage is healed. Returns false while the controller does not know of its failure: it
@@ -69,15 +77,16 @@ impl Partition {
         is_revived
     }
 
-    fn fail_alone(&self, reason: &dyn Display) -> PartitionError {
-        if !self.is_offline() && !self.is_retired() {
+    /// Returns whether the partition was online until now.
+    fn fail_alone(&self, reason: &dyn Display) -> bool {
+        let goes_offline = self.fail() && !self.directory().health.is_offline();
+        if goes_offline && !self.is_retired() {
             tracing::error!(
                 target: "kafka.log.LogManager",
                 "{} is now offline on this broker (other partitions are not affected): {reason}. Run \
                  \"milena doctor\", and see docs/recovery.md", self.topic_partition
             );
         }
-        self.fail();
-        Refusal::Offline.into()
+        goes_offline
     }
 }

@@ -219,7 +219,7 @@ impl Commit for Partition {
         if self.is_offline() {
             // If a repair revives the replica, the flag must not keep it from fetching.
             self.awaits_topic_id.store(false, Ordering::SeqCst);
-            self.fail();
+            self.fail_with_log_dir();
             return false;
         }
 
