@@ -67,6 +67,11 @@ impl Partition {
         false
     }
 
+    /// The offset of the newest metadata on which the partition has acted.
+    pub fn metadata_offset(&self) -> i64 {
+        self.metadata_offset.load(Ordering::Relaxed)
+    }
+
     /// Acts on what was offered, however long the log is busy.
     pub(in crate::replica) async fn catch_up(&self) {
         self.with_log(|log| self.act_on_pending(log)).await;
@@ -175,8 +180,6 @@ impl Partition {
         let next_epoch = core.published().leader_epoch + 1;
         let is_deposed = |it: &PartitionRegistration| it.leader != self.host.id || it.leader_epoch > next_epoch;
         let is_deposed = self.pending.lock().metadata.as_ref().is_some_and(|(it, _)| is_deposed(it));
-        core.set_resigned(
-            is_deposed || self.host.mandate.is_fenced_since(self.metadata_offset.load(Ordering::Relaxed)),
-        );
+        core.set_resigned(is_deposed || self.host.mandate.is_fenced_since(self.metadata_offset()));
     }
 }

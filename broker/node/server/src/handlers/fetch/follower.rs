@@ -217,9 +217,16 @@ async fn ask(
         Err(refusal) => return Some(Row::new(topic_id, index, &fetch, code_of_refusal(refusal).code())),
     };
     partition.count(Counted::FetchRequests, 1);
+    let metadata_offset = partition.metadata_offset();
     match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
-            session.wait(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() }, known);
+            let waiting =
+                Waiting { partition: Arc::clone(&partition), fetch, max_bytes, has_readers, stream: stream.id() };
+            session.wait(waiting, known);
+            // Newer metadata may have made the leader forget this fetch before the wait began. The follower must fetch again.
+            if partition.metadata_offset() != metadata_offset {
+                partition.followers.wake_all(&partition);
+            }
             None
         }
         Ok(ReadPosition::Diverges(end)) => {
