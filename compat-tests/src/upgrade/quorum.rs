@@ -7,6 +7,7 @@ use kafka_protocol::messages::{
     create_topics_request::CreatableTopic,
 };
 use milena_protocol::kafka_uuid;
+use uuid::Uuid;
 
 use super::{highest_levels, raise};
 use crate::{
@@ -37,6 +38,7 @@ pub(super) fn run(earlier: &Program, leading: &Program, following: &Program) -> 
 fn mix(nodes: &mut Nodes<'_>, leading: &Program, following: &Program) -> Outcome {
     nodes.start_together(&[1, 2, 3])?;
     nodes.create_topic(TOPIC, 1)?;
+    let directory = id_in_quorum(nodes, 3)?;
     // Release 0.1.0 makes no snapshots by size, and has no way to change fixed voters.
     let is_first_release = highest_levels(nodes)?[0] == 0;
     if !is_first_release {
@@ -55,7 +57,7 @@ fn mix(nodes: &mut Nodes<'_>, leading: &Program, following: &Program) -> Outcome
         if !nodes.node(3).log().contains("received from the leader") {
             return Err("node 3 got no snapshot".into());
         }
-        remove_and_add(nodes, 3)?;
+        remove_and_add(nodes, 3, directory.ok_or("no directory.id")?)?;
     }
 
     // The next leader needs the vote of the other release.
@@ -73,11 +75,17 @@ fn start(nodes: &mut Nodes<'_>, id: NodeId, program: &Program) -> Outcome {
     nodes.until_whole(&[TOPIC])
 }
 
-/// In both releases, a voter of the earlier one has the id of its first log dir.
-fn remove_and_add(nodes: &Nodes<'_>, id: NodeId) -> Outcome {
-    let meta = fs::read_to_string(nodes.data_dir(id).join("logs/meta.properties"))?;
-    let directory = meta.lines().find_map(|line| kafka_uuid::decode(line.strip_prefix("directory.id=")?));
-    let (voter, directory) = (i32::try_from(id)?, directory.ok_or("no directory.id")?);
+/// The directory id that the founding release has given a voter. Up to 0.7.0, it is that of the first log dir.
+fn id_in_quorum(nodes: &Nodes<'_>, id: NodeId) -> Outcome<Option<Uuid>> {
+    let read = |dir: &str| fs::read_to_string(nodes.data_dir(id).join(dir).join("meta.properties"));
+    let own = read("metadata").ok().filter(|meta| meta.contains("milena.quorum.directory=true"));
+    let meta = own.map_or_else(|| read("logs"), Ok)?;
+    Ok(meta.lines().find_map(|line| kafka_uuid::decode(line.strip_prefix("directory.id=")?)))
+}
+
+/// Both releases must know the voter by this directory id.
+fn remove_and_add(nodes: &Nodes<'_>, id: NodeId, directory: Uuid) -> Outcome {
+    let voter = i32::try_from(id)?;
     let removal =
         RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(voter).with_voter_directory_id(directory);
     let removed = nodes.ask(1, 0, &removal)?;
