@@ -338,7 +338,7 @@ fn a_full_disk_refuses_producers_and_recovers_by_itself() {
     broker.stop();
 }
 
-/// Kafka's controller changes the metadata twice a second, so a joined broker never sees a pause.
+/// Metadata changes must not restart the retry timer. Kafka's controller sends one twice a second.
 #[test]
 fn a_log_that_lacked_room_is_created_while_the_metadata_keeps_changing() {
     let disks = Disks::new(4);

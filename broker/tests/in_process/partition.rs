@@ -457,7 +457,7 @@ fn delete_records_ends_with_the_leadership() {
     assert_eq!(partition.reader().log_start_offset(), 0);
 }
 
-/// A repair revives a replica while the sync of its new segment runs. That sync once took it offline again, until a restart.
+/// A repair may bring a replica online while its new segment is being synced. The sync must not take it offline again.
 #[test]
 fn a_sync_of_an_offline_replica_does_not_undo_its_revival() {
     let Fixture { host, partition, .. } = &Fixture::new(i64::MAX);

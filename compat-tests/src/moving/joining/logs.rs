@@ -148,7 +148,7 @@ pub(super) fn new_disk(site: &mut Site) -> Outcome {
     begin(site)?;
     create_topic(site, "kept", &format!("--replica-assignment {MILENA}:{KAFKA}"))?;
     write(site, MILENA, "kept", "-1", "first\n")?;
-    // A missing only replica is what forbids a start on a Kafka's directories.
+    // Milena refuses to start on Kafka's log dirs if they lack a partition's only replica. A new disk must not cause that.
     tool(site, &format!("topics --create --topic lost --replica-assignment {KAFKA}"))?;
     write(site, KAFKA, "lost", "-1", "first\n")?;
 

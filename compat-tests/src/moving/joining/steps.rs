@@ -128,7 +128,7 @@ fn cause(site: &mut Site, fault: Fault, id: usize, side: Side) -> Outcome {
     }
 }
 
-/// An operator forgets the key, copies a running broker's id, and asks for the guard. Then the broker is taken out again.
+/// An operator forgets `adoption.join`, copies a running broker's id, runs `milena guard`, and decommissions the broker.
 pub(super) fn mistakes(site: &mut Site) -> Outcome {
     let says = |said: String, words: &str| require(said.contains(words), &format!("{words:?} in {said}"));
     let dry_run = |site: &Site| site.said_beside(MILENA, "adopt --dry-run", 1);

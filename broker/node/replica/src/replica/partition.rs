@@ -335,13 +335,13 @@ impl Partition {
         self.end(PartitionCore::on_deleted);
     }
 
-    /// Returns the standing before. It works without the append lock, which a disk that does not answer may hold.
+    /// Applies `event`, and returns the previous [`Standing`]. It takes no append lock: a write to a hung disk may hold that lock.
     fn end(&self, event: fn(&mut PartitionCore)) -> Standing {
         let mut core = self.core.lock();
         let before = self.published.borrow().standing;
         event(&mut core);
         self.publish(&core);
-        // Under the lock, so that it cannot undo a revival.
+        // Keep the lock. Otherwise this call could stop the fetches of a replica that a repair has just brought online.
         self.host.following.set_leader(self, None);
         before
     }

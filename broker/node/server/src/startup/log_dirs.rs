@@ -380,7 +380,8 @@ fn format(
     let id = known.as_ref().and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
     let mut meta = MetaProperties {
         version: 1,
-        // Without the guard, the next start of a joined broker would take a new directory for a Kafka's that lacks its logs.
+        // A joined broker writes the guard at once. Otherwise its next startup would assume that Kafka has formatted this
+        // directory, and would fail because replicas are missing.
         is_guarded: config.joins_kafka() || known.as_ref().is_some_and(|meta| meta.is_guarded),
         cluster_id: cluster_id.map(str::to_owned),
         node_id: Some(config.node_id),

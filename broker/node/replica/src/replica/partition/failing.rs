@@ -12,7 +12,7 @@ use super::{Partition, PartitionError, Refusal};
 
 impl Partition {
     /// Takes the partition offline, and answers the requests that wait for it. Returns false if it had failed already.
-    /// An earlier look at [`Partition::is_offline`] cannot tell that, because a repair may revive the replica at any time.
+    /// Use this result, not an earlier [`Partition::is_offline`]: a repair may bring the replica online between the two calls.
     pub fn fail(&self) -> bool {
         let is_new = self.end(PartitionCore::on_failed) != Standing::Failed;
         if is_new {

@@ -223,7 +223,7 @@ async fn ask(
             let waiting =
                 Waiting { partition: Arc::clone(&partition), fetch, max_bytes, has_readers, stream: stream.id() };
             session.wait(waiting, known);
-            // Newer metadata may have made the leader forget this fetch before the wait began. The follower must fetch again.
+            // A metadata change may have reset the follower's position on this leader. Respond now, so that it fetches again.
             if partition.metadata_offset() != metadata_offset {
                 partition.followers.wake_all(&partition);
             }

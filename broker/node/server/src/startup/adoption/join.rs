@@ -215,7 +215,7 @@ pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehea
         let reason =
             format!("Broker {id} is registered with other log dirs. Milena would take its place without its records");
         let problem = Refusal::new(reason, "Give a new broker a new node.id");
-        // A stopped broker may have got a new disk.
+        // A stopped broker gets only a warning, because the operator may have replaced its disk.
         if image.brokers.is_active(id) {
             findings.refusals.push(problem);
         } else {
