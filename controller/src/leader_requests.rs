@@ -95,13 +95,17 @@ impl Leader {
     pub(crate) async fn settle(&self, peers: &Arc<Peers>, joins_by_itself: bool) {
         peers::find(peers).await;
         loop {
-            let mut asked = self.ask(&Request::DescribeQuorum, Instant::now() + OWN_REQUEST).await;
-            if let Ok(Answer::Quorum(quorum)) = &asked {
-                let Some(request) = next_request(quorum, peers.me, &peers.endpoints, joins_by_itself) else { return };
-                asked = self.ask(&Request::ChangeVoter(request), Instant::now() + OWN_REQUEST).await;
-            }
-            match asked {
-                Ok(Answer::VoterChanged(Ok(()))) => continue,
+            let described = self.ask(&Request::DescribeQuorum, Instant::now() + OWN_REQUEST).await;
+            let Ok(Answer::Quorum(quorum)) = described else {
+                sleep(TRY_AGAIN).await;
+                continue;
+            };
+            let Some(request) = next_request(&quorum, peers.me, &peers.endpoints, joins_by_itself) else { return };
+            let removes_old_disk = request.change == VoterChange::Remove;
+            match self.ask(&Request::ChangeVoter(request), Instant::now() + OWN_REQUEST).await {
+                Ok(Answer::VoterChanged(Ok(()))) if removes_old_disk => continue,
+                // Another check could find that an operator has removed this voter, and would add it again.
+                Ok(Answer::VoterChanged(Ok(()))) => return,
                 Ok(Answer::VoterChanged(Err(refusal))) => {
                     tracing::info!(
                         "The metadata quorum rejected this controller's request to become a voter or to \

@@ -272,6 +272,27 @@ async fn a_controller_that_may_joins_by_itself_also_with_a_new_disk() {
     wait_for("2 votes again", async || members(&first).await == (vec![1, 2], vec![])).await;
 }
 
+/// It checked the voters again after its addition, and undid a removal that came before that check.
+#[tokio::test]
+async fn a_controller_that_is_removed_right_after_it_has_joined_stays_removed() {
+    let mut nodes = Node::new(2);
+    nodes[0].beginning = QuorumBeginning::Alone;
+    nodes[1].joins_by_itself = true;
+    let first = nodes[0].start().await;
+    for _ in 0..20 {
+        let removal = async {
+            while nodes[1].remove(&first).await.is_err() {
+                tokio::task::yield_now().await;
+            }
+        };
+        let (second, removed) = tokio::join!(nodes[1].start(), timeout(ENOUGH, removal));
+        removed.expect("2 joins and is removed");
+        decide(&second).await;
+        assert_eq!(members(&second).await, (vec![1], vec![2]));
+        stop(second).await;
+    }
+}
+
 /// As in Kafka, a change of one voter needs only a majority of the new voters.
 #[tokio::test]
 async fn the_next_leader_completes_an_interrupted_change_of_the_voters() {
