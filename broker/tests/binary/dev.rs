@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use milena_test_nodes::{Process, Ran, run, signal, until};
+use milena_test_nodes::{Process, Ran, free_port, run, signal, until};
 use serde_json::Value;
 
 use crate::support::{MILENA, milena};
@@ -173,6 +173,12 @@ fn no_node_outlives_a_killed_launcher_and_the_next_run_removes_the_directory() {
 fn a_given_directory_keeps_its_data_and_its_ports() {
     let dir = tempfile::tempdir().unwrap();
     let words = format!("--topic orders:1 --dir {}/kept", dir.path().display());
+    // While the cluster is stopped, another test could get a port that the system has chosen.
+    let keys = ["PLAINTEXT://", "CONTROLLER://", "metrics.listener=", "console.listener=", "schema.registry.listener="];
+    let former_ports = keys.map(|key| format!("{key}localhost:{}\n", free_port()));
+    fs::create_dir(dir.path().join("kept")).unwrap();
+    fs::write(dir.path().join("kept/node-1.properties"), former_ports.concat()).unwrap();
+
     let first = Fixture::start(dir.path(), &words);
     first.produce();
     let servers = first.ready["bootstrap_servers"].clone();
