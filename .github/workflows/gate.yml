@@ -20,4 +20,4 @@ jobs:
   tests:
     uses: ./.github/workflows/parts.yml
     with:
-      kinds: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'commit' || 'commit,changed,nightly' }}
+      kinds: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'commit' || 'commit,long,nightly' }}

@@ -13,9 +13,15 @@ on:
 permissions:
   contents: read
 
+# In a container, the default is `sh`.
+defaults:
+  run:
+    shell: bash
+
 jobs:
   table:
     runs-on: ubuntu-latest
+    timeout-minutes: 30
     container: rust:1.95-bookworm
     outputs:
       parts: ${{ steps.list.outputs.parts }}
@@ -63,25 +69,34 @@ jobs:
           echo "BINARIES=--amd64 $(echo target/cross/amd64/*/dist/milena) --arm64 $(echo target/cross/arm64/*/dist/milena)" >>"$GITHUB_ENV"
       - env:
           PART: ${{ matrix.part }}
-        shell: bash
         run: |
-          rm -f "xtask/records/$PART.json"
           read -ra binaries <<<"${BINARIES:-}"
           .ci/run part "$PART" "${binaries[@]}"
+      # With `overwrite`, a re-run of the job replaces the artifacts of its earlier attempt.
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: record-${{ matrix.part }}
-          path: xtask/records/${{ matrix.part }}.json
+          name: result-${{ matrix.part }}
+          path: target/results/${{ matrix.part }}.json
+          if-no-files-found: error
+          overwrite: true
+      # A job that exceeds its timeout counts as cancelled. Each attempt has new seeds, so it keeps its own logs.
+      - if: (failure() || cancelled()) && matrix.part == 'search'
+        uses: actions/upload-artifact@v4
+        with:
+          name: search-logs-${{ github.run_attempt }}
+          path: target/search
       - if: inputs.kinds == 'build'
         uses: actions/upload-artifact@v4
         with:
           name: binary-${{ matrix.part }}
           path: target/cross/*/*/dist/milena
           if-no-files-found: error
+          overwrite: true
       - if: matrix.part == 'package'
         uses: actions/upload-artifact@v4
         with:
           name: release
           path: target/artifacts
           if-no-files-found: error
+          overwrite: true
