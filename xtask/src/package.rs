@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     architecture::Architecture,
-    release::VERSION,
+    release::{VERSION, version::Version},
     shell::{Outcome, empty_dir, output_of, run, say, workspace},
     tools::Tools,
 };
@@ -24,6 +24,7 @@ const FILES: [(&str, &str, &str); 7] = [
     ("xtask/packaging/debian/postrm", "DEBIAN/postrm", "755"),
 ];
 
+/// The name keeps the hyphen of a pre-release, because GitHub renames a release's file that has a `~`.
 pub(crate) fn file_name(architecture: Architecture) -> String {
     format!("milena_{VERSION}_{}.deb", architecture.name())
 }
@@ -42,8 +43,7 @@ pub(crate) fn build(binary: &Path, licences: Option<&Path>, dir: &Path) -> Outco
     let architecture = Architecture::of(binary)?;
     let versions = output_of(Command::new("readelf").arg("--version-info").arg(binary)).ok_or("readelf has failed")?;
     let control = fs::read_to_string(workspace().join("xtask/packaging/debian/control"))?
-        // Debian orders `0.7.0~dev` before 0.7.0, and `0.7.0-dev` after it.
-        .replace("@VERSION@", &VERSION.replace('-', "~"))
+        .replace("@VERSION@", &Version::current()?.debian())
         .replace("@ARCHITECTURE@", architecture.name())
         .replace("@LIBC@", newest_glibc(&versions).ok_or("the C library is not glibc")?)
         .replace("@KIB@", &(fs::metadata(&stripped)?.len() / 1024).to_string());

@@ -6,6 +6,7 @@ pub(crate) mod dockerfile;
 mod image;
 pub(crate) mod licences;
 mod sources;
+pub(crate) mod version;
 pub(crate) mod wrappers;
 
 use std::{
@@ -105,6 +106,7 @@ pub(crate) fn check_workflows(gate: &mut Gate) {
 
 /// Makes all files from a binary for each architecture, and returns their folder.
 pub(crate) fn make(binaries: &[PathBuf; 2]) -> Outcome<PathBuf> {
+    version::Version::current()?;
     let artifacts = empty_dir(workspace().join("target/artifacts"))?;
     let parts = empty_dir(workspace().join("target/artifact-parts"))?;
     chart(&artifacts)?;

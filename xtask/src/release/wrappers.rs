@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use super::VERSION;
+use super::{VERSION, version::Version};
 use crate::{
     architecture::Architecture,
     package::newest_glibc,
@@ -83,7 +83,7 @@ fn platform_of(binary: &Path) -> Outcome<(String, (&'static str, &'static str))>
 }
 
 fn wheel(binary: &Path, tag: &str, licences: &Path, parts: &Path, artifacts: &Path) -> Outcome {
-    let (dir, version) = (empty_dir(parts.join("wheel"))?, VERSION.replace("-dev", ".dev0"));
+    let (dir, version) = (empty_dir(parts.join("wheel"))?, Version::current()?.python());
     let (package, info) = (dir.join("milena_broker"), dir.join(format!("milena_broker-{version}.dist-info")));
     fs::create_dir(&package)?;
     for name in ["__init__.py", "__main__.py", "pytest_plugin.py", "py.typed"] {
