@@ -10,7 +10,7 @@ permissions:
 
 jobs:
   build:
-    runs-on: macos-14
+    runs-on: macos-15
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
@@ -26,9 +26,13 @@ jobs:
           target/release/milena console-consumer --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic first --from-beginning --max-messages 1
           END
           test "$(target/release/milena dev --nodes 3 --topic first -- sh -e round-trip.sh)" = hello
+      # A binary for another architecture would fail the packaging, also that for Linux.
+      - run: test "$(lipo -archs target/release/milena)" = arm64
       - run: mkdir -p binaries/macos && cp target/release/milena binaries/macos
+      # This must be the last step: the release takes the artifact as proof that the tests have passed.
       - uses: actions/upload-artifact@v4
         with:
           name: binary-macos
           path: binaries
           if-no-files-found: error
+          overwrite: true

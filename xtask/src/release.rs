@@ -7,6 +7,8 @@ mod image;
 pub(crate) mod licences;
 mod sources;
 pub(crate) mod version;
+#[cfg(test)]
+mod workflow;
 pub(crate) mod wrappers;
 
 use std::{
