@@ -65,7 +65,7 @@ pub(crate) struct Options {
     /// Kill Apache Kafka instead of Milena.
     #[arg(long)]
     kafka_only: bool,
-    /// Print what each round did.
+    /// Print what each round did, and the broker's log after a failure.
     #[arg(long)]
     verbose: bool,
 }
@@ -97,7 +97,7 @@ fn rounds(plan: &Plan, tools: &Tools, passed: &mut u32) -> Outcome {
     )?;
     let mut world = World::new(&mut random, moves);
     let mut progress = Progress::new("crash", plan);
-    for round in 1..=plan.rounds {
+    let outcome: Outcome = (1..=plan.rounds).try_for_each(|round| {
         world.load_and_kill(&mut *cluster, tools, &mut random)?;
         cluster.start()?;
         Context::new(&mut *cluster, tools, &mut nothing).until_ready(TOPIC, PARTITIONS)?;
@@ -106,7 +106,13 @@ fn rounds(plan: &Plan, tools: &Tools, passed: &mut u32) -> Outcome {
         checked.map_err(|error| format!("{error}\n    in {}", cluster.data_dir().display()))?;
         *passed += 1;
         progress.after(round, || format!("{} batches acknowledged so far", world.acknowledged()));
+        Ok(())
+    });
+    if outcome.is_err() && plan.verbose {
+        print_line(&cluster.log());
     }
+    outcome?;
+
     // A broker that answers nothing would lose nothing.
     if world.acknowledged() == 0 {
         return Err("no batch was ever acknowledged".into());

@@ -16,6 +16,7 @@ mod parts;
 mod pgo;
 mod planted;
 mod release;
+mod search;
 mod setup;
 mod shell;
 mod side_by_side;
@@ -58,7 +59,7 @@ enum Task {
     Check,
     /// Builds the manual as a site in `target/site`, and checks its links; installs mdBook first.
     Site,
-    /// The gate, which every commit must pass. Installs what it needs first, and lists what could not run.
+    /// The gate, which every change must pass before a merge. Installs what it needs first, and lists what could not run.
     Test {
         /// Only `cargo test`, which needs Rust and a C compiler.
         #[arg(long)]
@@ -67,9 +68,12 @@ enum Task {
         #[arg(long, conflicts_with = "fast")]
         all: bool,
     },
-    /// Runs parts of the tests, and records their results in `xtask/records`.
+    /// Runs parts of the tests, and writes their results to `target/results`.
     Part(parts::Options),
-    /// Which parts hold for the present files. Fails unless all do that a release needs.
+    /// Searches for faults with new seeds, in the simulators and on real nodes. Keeps each failure in `target/search`.
+    Search(search::Options),
+    /// Retired.
+    #[command(hide = true)]
     Status,
     /// Installs tools of the tests, and does nothing else.
     Tools {
@@ -244,9 +248,10 @@ fn main() -> ExitCode {
         Task::Site => site::build().map(|()| true),
         Task::Test { fast: true, .. } => test::test_fast(),
         Task::Test { all: true, .. } => parts::run_all(),
-        Task::Test { .. } => Ok(parts::run_gate()),
+        Task::Test { .. } => parts::run_gate(),
         Task::Part(options) => parts::run_chosen(&options),
-        Task::Status => parts::status(),
+        Task::Search(options) => search::run(&options),
+        Task::Status => Err(parts::RECORDS_ARE_RETIRED.into()),
         Task::Tools { names } if names.is_empty() => Tools::install(&Tool::usual()).map(|_| true),
         Task::Tools { names } => Tools::install(&names).map(|_| true),
         Task::Package { binary, architecture } => alone::package(binary, architecture),

@@ -1,28 +1,31 @@
-//! `cargo xtask part` and `cargo xtask status`: the tests are divided into parts, and each part keeps a record of its last run.
-//!
-//! A part *holds* if its last run passed, skipped nothing, and saw the files that it covers as they are now.
+//! `cargo xtask part`: the tests are divided into parts, each of which runs by its name and leaves its result in `target/results`.
 
 mod laptops;
-mod record;
+mod report;
 mod steps;
 mod table;
-
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, ValueEnum};
 
 use crate::{
     gate::{Entry, Gate},
     release::Binaries,
+    search,
     setup::Setup,
     shell::{Outcome, print_line, say},
     tally::nothing_may_be_skipped,
     tools::Tool,
 };
-use record::{Record, Standing};
+use report::Report;
 use table::{GATE, PARTS};
 
-/// The seed of every part but the search.
+/// The error of `cargo xtask status` and `cargo xtask part --changed`.
+pub(crate) const RECORDS_ARE_RETIRED: &str = "`status` and `part --changed` are retired, because the repository no longer \
+    keeps test results. Run `cargo xtask test` before a merge, `cargo xtask part NAME` for one part, and \
+    `cargo xtask search --minutes N` for new seeds. `cargo xtask part` lists the parts, and each part leaves its result in \
+    target/results. CONTRIBUTING.md says what to run when";
+
+/// The default seed of every part but the search.
 const FIXED_SEED: u64 = 1;
 
 /// One row of the table.
@@ -30,10 +33,8 @@ const FIXED_SEED: u64 = 1;
 pub(crate) struct Part {
     name: &'static str,
     when: When,
-    pub(crate) tools: &'static [Tool],
-    pub(crate) input: Input,
-    /// The beginnings of the paths that it covers, with spaces between them.
-    covers: &'static str,
+    tools: &'static [Tool],
+    input: Input,
     /// About how long it takes on two cores once its input is built.
     minutes: u32,
     steps: &'static [Step],
@@ -42,10 +43,11 @@ pub(crate) struct Part {
 /// When a part runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum When {
-    /// For every commit.
+    /// For every change.
     Commit,
-    /// When its folders have changed.
-    Changed,
+    /// Each night, and for a release.
+    #[value(alias = "changed")]
+    Long,
     /// Each night, with new seeds. No release waits for it.
     Nightly,
     /// For a release: it builds a binary.
@@ -78,17 +80,16 @@ enum Step {
 /// Which parts to run.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// As `cargo xtask status` names them.
-    #[arg(required_unless_present_any = ["changed", "list"])]
+    /// The parts to run. Without any, the command lists them.
     names: Vec<String>,
-    /// Those that do not hold, except the gate, the search and the parts of a release.
-    #[arg(long, conflicts_with = "names")]
+    /// Retired.
+    #[arg(long, hide = true)]
     changed: bool,
     /// Runs nothing, and prints the names of these kinds of parts as JSON, for a workflow.
-    #[arg(long, value_delimiter = ',', conflicts_with_all = ["names", "changed"])]
+    #[arg(long, value_delimiter = ',', conflicts_with = "names")]
     list: Vec<When>,
-    /// Repeats the search with the seed of an earlier run.
-    #[arg(long)]
+    /// The random seed. The default is 1, and a new one for the part `search`.
+    #[arg(long, requires = "names")]
     seed: Option<u64>,
     #[command(flatten)]
     binaries: Binaries,
@@ -96,47 +97,39 @@ pub(crate) struct Options {
 
 /// Runs the chosen parts. True if all pass.
 pub(crate) fn run_chosen(options: &Options) -> Outcome<bool> {
+    if options.changed {
+        return Err(RECORDS_ARE_RETIRED.into());
+    }
     if !options.list.is_empty() {
         let listed = PARTS.iter().filter(|part| options.list.contains(&part.when));
         print_line(&serde_json::to_string(&listed.map(|part| part.name).collect::<Vec<_>>())?);
         return Ok(true);
     }
+    if options.names.is_empty() {
+        print_table();
+        return Err("name the parts to run: cargo xtask part NAME".into());
+    }
 
-    let mut chosen = options.names.iter().map(|name| named(name)).collect::<Outcome<Vec<_>>>()?;
-    for part in PARTS.iter().filter(|part| options.changed && part.when == When::Changed) {
-        if Standing::of(part)?.1 != Standing::Holds {
-            chosen.push(part);
-        }
-    }
-    if options.seed.is_some() && chosen.iter().any(|part| part.when != When::Nightly) {
-        return Err("only the search takes --seed".into());
-    }
-    run_and_record(&chosen, options.seed, &options.binaries)
+    let chosen = options.names.iter().map(|name| named(name)).collect::<Outcome<Vec<_>>>()?;
+    run_each(&chosen, options.seed, &options.binaries)
 }
 
 /// `cargo xtask test --all`
 pub(crate) fn run_all() -> Outcome<bool> {
-    run_and_record(&PARTS.iter().collect::<Vec<_>>(), None, &Binaries::default())
+    run_each(&PARTS.iter().collect::<Vec<_>>(), None, &Binaries::default())
 }
 
-/// `cargo xtask test`, which changes no file.
-pub(crate) fn run_gate() -> bool {
-    GATE.run(FIXED_SEED, &Binaries::default()).finish(nothing_may_be_skipped())
+/// `cargo xtask test`
+pub(crate) fn run_gate() -> Outcome<bool> {
+    run_each(&[&GATE], None, &Binaries::default())
 }
 
-/// Prints each part with its last run. True if all that a release needs hold.
-pub(crate) fn status() -> Outcome<bool> {
-    print_line(&format!("{:<13}{:<9}{:<9}{:<15}last run", "part", "runs", "minutes", "now"));
-    let mut all_hold = true;
+fn print_table() {
+    print_line(&format!("{:<14}{:<9}minutes", "part", "kind"));
     for part in PARTS {
-        let (record, standing) = Standing::of(part)?;
-        let (when, last) = (format!("{:?}", part.when).to_lowercase(), record.as_ref().map(Record::summary));
-        let line =
-            format!("{:<13}{when:<9}{:<9}{:<15}{}", part.name, part.minutes, standing.word(), last.unwrap_or_default());
-        print_line(line.trim_end());
-        all_hold &= standing == Standing::Holds || part.when == When::Nightly;
+        let kind = format!("{:?}", part.when).to_lowercase();
+        print_line(&format!("{:<14}{kind:<9}{}", part.name, part.minutes));
     }
-    Ok(all_hold)
 }
 
 fn named(name: &str) -> Outcome<&'static Part> {
@@ -148,33 +141,32 @@ fn named(name: &str) -> Outcome<&'static Part> {
 }
 
 /// A part that fails does not stop the others.
-fn run_and_record(parts: &[&Part], seed: Option<u64>, binaries: &Binaries) -> Outcome<bool> {
-    let mut all_pass = true;
+fn run_each(parts: &[&Part], seed: Option<u64>, binaries: &Binaries) -> Outcome<bool> {
+    let mut failed = Vec::new();
     for part in parts {
-        let new_seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-        let seed = if part.when == When::Nightly { seed.unwrap_or(new_seed) } else { FIXED_SEED };
+        let default_seed = if part.when == When::Nightly { search::new_seed() } else { FIXED_SEED };
+        let seed = seed.unwrap_or(default_seed);
         say(&format!("part {}, with the seed {seed}", part.name));
 
-        let record = Record::begin(part, seed, binaries)?;
+        let report = Report::begin(part, seed, binaries)?;
         let mut gate = part.run(seed, binaries);
-        record.end(part, &mut gate)?;
-        all_pass &= gate.finish(nothing_may_be_skipped());
+        report.end(&mut gate)?;
+        if !gate.finish(nothing_may_be_skipped()) {
+            failed.push(part.name);
+        }
     }
-    if parts.len() != 1 {
-        status()?;
+
+    if parts.len() > 1 && !failed.is_empty() {
+        say(&format!("these parts failed: {}", failed.join(", ")));
     }
-    Ok(all_pass)
+    Ok(failed.is_empty())
 }
 
 impl Part {
-    fn covered(&self) -> impl Iterator<Item = &'static str> {
-        self.covers.split(' ').chain(table::COVERED_BY_ALL.split(' '))
-    }
-
     /// Every error becomes a failed test.
     fn run(&self, seed: u64, binaries: &Binaries) -> Gate {
         let mut gate = Gate::default();
-        let mut setup = match Setup::prepare(&mut gate, self, seed, binaries) {
+        let mut setup = match Setup::prepare(&mut gate, self.tools, self.input, seed, binaries) {
             Ok(setup) => setup,
             Err(error) => {
                 gate.fail(&error.to_string());
@@ -221,14 +213,6 @@ impl Step {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A renamed folder would otherwise leave its part unnoticed.
-    #[test]
-    fn every_covered_path_has_a_file() {
-        let files = record::files().unwrap();
-        let paths = PARTS.iter().flat_map(Part::covered);
-        assert_eq!(paths.filter(|path| !files.iter().any(|file| file.starts_with(path))).collect::<Vec<_>>(), [""; 0]);
-    }
 
     #[test]
     fn the_manual_has_a_row_for_each_part() {

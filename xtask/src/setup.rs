@@ -10,7 +10,7 @@ use std::{
 use crate::{
     built::{Built, PROGRAMS, TESTS},
     gate::Gate,
-    parts::{Input, Part},
+    parts::Input,
     release::Binaries,
     shell::{Outcome, workspace},
     side_by_side::{Job, job},
@@ -20,7 +20,7 @@ use crate::{
 const BUILD_OF_PROGRAMS: &str = "build of the programs";
 
 pub(crate) struct Setup {
-    pub(crate) tools: &'static [Tool],
+    pub(crate) tools: Vec<Tool>,
     pub(crate) missing: Missing,
     pub(crate) built: Built,
     /// The binaries for amd64 and arm64, if the part tests a release.
@@ -30,24 +30,30 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// Installs the part's tools, as far as that is possible, and builds its input.
-    pub(crate) fn prepare(gate: &mut Gate, part: &Part, seed: u64, binaries: &Binaries) -> Outcome<Self> {
+    /// Installs the needed tools, as far as that is possible, and builds the input.
+    pub(crate) fn prepare(
+        gate: &mut Gate,
+        needed: &[Tool],
+        input: Input,
+        seed: u64,
+        binaries: &Binaries,
+    ) -> Outcome<Self> {
         gate.section("tools and programs");
         let tools = Tools::at_default();
-        let of_build: &[Tool] = if part.tools.contains(&Tool::Librdkafka) { &[Tool::Librdkafka] } else { &[] };
+        let of_build: &[Tool] = if needed.contains(&Tool::Librdkafka) { &[Tool::Librdkafka] } else { &[] };
         let mut setup = Self {
-            tools: part.tools,
+            tools: needed.to_vec(),
             missing: tools.install_possible(of_build),
             built: Built::default(),
             release: None,
-            input: part.input,
+            input,
             seed,
         };
 
         // Downloads wait for others, and cargo for the one crate that all others need.
         let (missing, is_built) = thread::scope(|scope| {
-            let installing = scope.spawn(|| tools.install_possible(part.tools));
-            let build = (part.input != Input::Source).then(|| job(BUILD_OF_PROGRAMS, setup.build(&PROGRAMS)));
+            let installing = scope.spawn(|| tools.install_possible(needed));
+            let build = (input != Input::Source).then(|| job(BUILD_OF_PROGRAMS, setup.build(&PROGRAMS)));
             let is_built = gate.checks_side_by_side(build.into_iter().collect(), 1, |_, line| !setup.built.read(line));
             (installing.join().expect("an installation does not panic"), is_built)
         });
@@ -55,7 +61,7 @@ impl Setup {
             return Err("without the programs there is nothing to test".into());
         }
         setup.missing = missing;
-        if part.input == Input::Release && setup.missing.among(part.tools).is_none() {
+        if input == Input::Release && setup.missing.among(needed).is_none() {
             setup.release = Some(binaries.build()?);
         }
         Ok(setup)

@@ -1,7 +1,6 @@
 //! Programs that run side by side: one works while another waits. What a program prints is shown when it has ended.
 
 use std::{
-    collections::VecDeque,
     io::{BufRead, BufReader, pipe},
     process::{Command, Stdio},
     sync::{
@@ -48,8 +47,8 @@ enum Event {
 }
 
 /// Runs all jobs in their order, `at_once` at a time, and hands over each that has ended.
-pub(crate) fn run(jobs: Vec<Job>, at_once: usize, mut on_end: impl FnMut(Ended)) {
-    let waiting = Mutex::new(VecDeque::from(jobs));
+pub(crate) fn run(jobs: impl IntoIterator<Item = Job, IntoIter: Send>, at_once: usize, mut on_end: impl FnMut(Ended)) {
+    let waiting = Mutex::new(jobs.into_iter());
     let (sender, events) = mpsc::channel();
     thread::scope(|scope| {
         for _ in 0..at_once {
@@ -100,19 +99,25 @@ impl Background {
 }
 
 pub(crate) fn with_lowest_priority(command: &Command) -> Command {
-    let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).current_dir(workspace());
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => nice.env(name, value),
-            None => nice.env_remove(name),
-        };
-    }
-    nice
+    wrapped("nice -n 19", command)
 }
 
-fn next(waiting: &Mutex<VecDeque<Job>>) -> Option<Job> {
-    waiting.lock().expect("nobody panics with this lock").pop_front()
+/// Returns a command that runs `command` through `wrapper`, which is a program with its arguments.
+pub(crate) fn wrapped(wrapper: &str, command: &Command) -> Command {
+    let mut words = wrapper.split(' ');
+    let mut outer = Command::new(words.next().unwrap_or_default());
+    outer.args(words).arg(command.get_program()).args(command.get_args()).current_dir(workspace());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => outer.env(name, value),
+            None => outer.env_remove(name),
+        };
+    }
+    outer
+}
+
+fn next(waiting: &Mutex<impl Iterator<Item = Job>>) -> Option<Job> {
+    waiting.lock().expect("nobody panics with this lock").next()
 }
 
 fn run_one(job: Job, events: &Sender<Event>) {

@@ -73,6 +73,11 @@ impl Tally {
         [self.passed, self.failed, self.skipped]
     }
 
+    /// The failed tests, each with the first lines of its reason.
+    pub(crate) fn failures(&self) -> &[String] {
+        &self.failures
+    }
+
     /// How many tests failed so far.
     pub(crate) fn failed(&self) -> u64 {
         self.failed
@@ -104,9 +109,13 @@ pub(crate) fn nothing_may_be_skipped() -> bool {
 
 /// Prints the last line of a suite of this program, as libtest does.
 pub(crate) fn print_result(passed: usize, failed: usize) -> bool {
+    print_result_with_skips(passed, failed, 0)
+}
+
+pub(crate) fn print_result_with_skips(passed: usize, failed: usize, skipped: usize) -> bool {
     let is_good = failed == 0 && passed > 0;
     print_line(&format!(
-        "test result: {}. {passed} passed; {failed} failed; 0 ignored",
+        "test result: {}. {passed} passed; {failed} failed; {skipped} ignored",
         if is_good { "ok" } else { "FAILED" }
     ));
     is_good

@@ -25,6 +25,11 @@ pub(crate) const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// The root of the workspace.
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
+/// The folder in which a suite keeps the logs and data of its failures. `cargo xtask search` gives each round its own.
+pub(crate) fn keep_dir(suite: &str) -> PathBuf {
+    std::env::var_os("MILENA_KEEP_DIR").map_or_else(|| Path::new(SOURCES).join("target").join(suite), PathBuf::from)
+}
+
 /// Settings in `server.properties`, beside those that every cluster here has.
 pub(crate) type Config = &'static [(&'static str, &'static str)];
 

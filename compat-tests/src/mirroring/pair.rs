@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Outcome,
-    cluster::{SOURCES, Tools},
+    cluster::{Tools, keep_dir},
     logged_errors::LoggedErrors,
     moving::site::{Layout, Side, Site},
     testbed::nodes::until,
@@ -54,7 +54,7 @@ impl Pair {
             write!(report, "\nnode {id} of the target:\n{}", last_lines(log.lines().filter(is_warning)))?;
         }
 
-        let kept = Path::new(SOURCES).join("target/mirroring").join(name);
+        let kept = keep_dir("mirroring").join(name);
         for (site, folder) in [(&mut self.target, "target"), (&mut self.source, "source")] {
             site.kill(&site.all())?;
             site.keep(&kept.join(folder))?;

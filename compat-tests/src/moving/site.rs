@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::files::{self, Files};
 use crate::{
     Outcome,
-    cluster::{CLUSTER_ID, Node, Program, Release, SOURCES, Tools, free_port, write_log4j_file},
+    cluster::{CLUSTER_ID, Node, Program, Release, Tools, free_port, keep_dir, write_log4j_file},
     context::kafka_text,
     logged_errors::LoggedErrors,
     raw::Connection,
@@ -164,7 +164,7 @@ impl Site {
         let outcome = outcome.and(self.kill(&self.all()));
         let Err(error) = outcome else { return Ok(()) };
 
-        let kept = Path::new(SOURCES).join("target/moving").join(name);
+        let kept = keep_dir("moving").join(name);
         self.keep(&kept)?;
         Err(format!("{error}\n    logs and data: {}", kept.canonicalize()?.display()).into())
     }

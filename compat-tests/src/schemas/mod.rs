@@ -7,13 +7,13 @@ mod registry;
 mod round_trip;
 mod takeover;
 
-use std::{fmt::Write as _, path::Path};
+use std::fmt::Write as _;
 
 use clap::Args;
 
 use crate::{
     Outcome,
-    cluster::{Release, SOURCES, Tools},
+    cluster::{Release, Tools, keep_dir},
     logged_errors::LoggedErrors,
     mirroring::program::last_lines,
     moving::site::{Layout, Quorum, Side, Site},
@@ -101,7 +101,7 @@ fn after(
         let is_warning = |line: &&str| ["] WARN ", "] ERROR ", " panicked at "].iter().any(|it| line.contains(it));
         write!(report, "\nnode {id}:\n{}", last_lines(log.lines().filter(is_warning)))?;
     }
-    let kept = Path::new(SOURCES).join("target/schemas").join(name);
+    let kept = keep_dir("schemas").join(name);
     site.kill(&ids)?;
     site.keep(&kept)?;
     Err(format!("{report}\n    logs and data: {}", kept.display()).into())

@@ -10,7 +10,7 @@ pub(crate) mod proxy;
 pub(crate) mod records;
 pub(crate) mod transactions;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rand::rngs::SmallRng;
 
@@ -39,7 +39,7 @@ pub(crate) const FREQUENT_SNAPSHOTS: (&str, &str) = ("metadata.log.max.record.by
 
 /// The folder for results, and for the logs and data of failed clusters.
 pub(crate) fn results() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/cluster-faults")
+    crate::cluster::keep_dir("cluster-faults")
 }
 
 /// Keeps the logs and the data of a failed cluster under this name.
