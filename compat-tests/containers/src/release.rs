@@ -45,7 +45,8 @@ pub(crate) fn checksums() -> Outcome {
     let mut names = names.map(|end| format!("milena-{VERSION}{end}")).to_vec();
     names.extend([AMD64, ARM64].map(|[name, ..]| format!("milena_{VERSION}_{name}.deb")));
     names.extend(["", "linux-arm64-", "linux-x64-"].map(|platform| format!("milena-broker-{platform}{VERSION}.tgz")));
-    let wheel = |cpu| format!("milena_broker-{}-py3-none-manylinux_2_17_{cpu}.whl", VERSION.replace("-dev", ".dev0"));
+    let pep_440 = VERSION.replace("-dev", ".dev0").replace("-alpha.", "a").replace("-beta.", "b").replace("-rc.", "rc");
+    let wheel = |cpu| format!("milena_broker-{pep_440}-py3-none-manylinux_2_17_{cpu}.whl");
     names.extend([AMD64, ARM64].map(|[_, cpu, _]| wheel(cpu)));
     names.sort();
 
