@@ -4,6 +4,7 @@
 //! What goes wrong is one line on stderr and exit code 1. Options may be abbreviated and written with one dash, as
 //! Kafka's tools allow.
 
+mod addresses;
 mod advice;
 mod check;
 mod cluster;

@@ -84,10 +84,12 @@ impl Monitoring {
         self.registry = self.registry_port.take().map(|port| port.open(node)).transpose()?;
         let registry_port = self.registry.as_ref().map(|registry| registry.address().port());
         self.console = self.console_port.take().map(|port| port.open(node, registry_port)).transpose()?;
-        if let Some(console) = &self.console {
-            tracing::info!(target: "milena", "Console: {}", console.url());
-        }
         Ok(())
+    }
+
+    /// Returns the URL of the console, if it is open.
+    pub(crate) fn console_url(&self) -> Option<&str> {
+        self.console.as_ref().map(Console::url)
     }
 
     /// Lets the node become ready. Call it when the SCRAM users of the start exist.

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::monitoring::{Defaults, Monitoring, Ports};
 
 use super::{
-    Place, daemon, fail, health,
+    Place, addresses, daemon, fail, health,
     local::launched::watch_launcher,
     provision::{self, User},
     signals::Signals,
@@ -165,6 +165,7 @@ async fn announce(
     let is_secured = node.config.listeners.first().is_some_and(|it| it.protocol.uses_tls() || it.protocol.uses_sasl());
     let build = lifecycle::Build { commit: env!("MILENA_BUILD"), is_optimised: env!("MILENA_OPT_LEVEL") != "0" };
     lifecycle::started(node.id, roles, broker.addresses(), is_secured, build);
+    addresses::log(node, monitoring.console_url());
     health::notify_systemd(variables);
     match place {
         Place::Foreground => {}

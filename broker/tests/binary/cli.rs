@@ -374,8 +374,8 @@ fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
         command.args(["--default-signal", MILENA]);
         let (ended, lines) = stop(start_as(command, &node), signal);
         assert_eq!(ended, Some(code), "{signal}: {lines:#?}");
-        let after_ready = lines.iter().skip_while(|line| !line.contains(" Ready. ")).nth(1).unwrap();
-        assert!(after_ready.contains("Terminating"), "Ready is not the last line of the start: {lines:#?}");
+        let next = lines.iter().skip_while(|line| !line.contains(" Bootstrap server: ")).nth(1).unwrap();
+        assert!(next.contains("Terminating"), "the address is not the last line of the start: {lines:#?}");
         in_order(
             &lines,
             &[
