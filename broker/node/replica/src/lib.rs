@@ -7,6 +7,7 @@
 pub mod brokers;
 pub mod departed;
 pub mod env;
+pub mod events;
 pub mod fetch;
 pub mod maintenance;
 pub mod metrics;

@@ -1,10 +1,13 @@
 //! The log of all nodes and clients: to be read, and to be compared. Two runs of a seed write the same.
+//!
+//! Checks and the operator also get the [events] of the replicas from here.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use milena_replica::events::{self, Event};
 use parking_lot::Mutex;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -21,18 +24,10 @@ static DAMAGED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 static RENAMED: Mutex<BTreeSet<(i32, PathBuf)>> = Mutex::new(BTreeSet::new());
 /// The nodes and partitions whose rebuilds have begun.
 static REBUILDS: Mutex<BTreeSet<(i32, String)>> = Mutex::new(BTreeSet::new());
-/// The lines in which a scrub, a repair or the check of an old log has found something wrong.
-static RAISED: Mutex<Vec<String>> = Mutex::new(Vec::new());
-const ALARMS: [&str; 6] = [
-    "A scrub (check of the stored data) found corruption",
-    "differ, and nothing was changed",
-    "has corrupt or missing data that cannot be repaired",
-    "has rebuilt",
-    "repaired the offsets",
-    "has different records at the offsets",
-];
+/// The events in which a scrub, a repair or the check of an old log has found something wrong, each with its node.
+static RAISED: Mutex<Vec<(i32, Event)>> = Mutex::new(Vec::new());
 
-pub(crate) fn take_alarms() -> Vec<String> {
+pub(crate) fn take_alarms() -> Vec<(i32, Event)> {
     std::mem::take(&mut RAISED.lock())
 }
 
@@ -54,11 +49,32 @@ pub(crate) fn take_rebuild(id: i32, partition: String) -> bool {
 /// Begins. The log is shown if somebody wants to read it.
 pub(crate) fn begin(is_shown: bool) {
     *DIGEST.lock() = Some(DefaultHasher::new());
+    events::observe(on_event);
     let writer = move || Trace { is_shown };
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_timer(SimulatedTime).with_writer(writer);
     // Raft reports each heartbeat that fails.
     let levels = Targets::new().with_default(Level::INFO).with_target("openraft", Level::ERROR);
     subscriber.finish().with(levels).init();
+}
+
+fn on_event(event: Event) {
+    let node = host::current();
+    tracing::info!("EVENT {event:?}");
+    match event {
+        Event::RenamedLogsFound(path) => _ = RENAMED.lock().insert((node, path)),
+        Event::RebuildStarted(partition) => _ = REBUILDS.lock().insert((node, partition.to_string())),
+        Event::CorruptionFound(_)
+        | Event::ReplicasDiffer(_)
+        | Event::Unrepairable(_)
+        | Event::OldLogDiffers(_)
+        | Event::RangeRepaired(_)
+        | Event::Rebuilt(..) => RAISED.lock().push((node, event)),
+    }
+}
+
+/// Many different lines quote this error, so it has no event.
+fn quotes_corrupt_file(line: &str) -> bool {
+    line.contains("is corrupt at byte")
 }
 
 /// Of everything that was logged so far.
@@ -75,18 +91,8 @@ impl Write for Trace {
         if let Some(digest) = DIGEST.lock().as_mut() {
             digest.write(bytes);
         }
-        let line = str::from_utf8(bytes).unwrap_or_default();
-        let word_after = |words| line.split_once(words)?.1.split_whitespace().next();
-        if line.contains("is corrupt at byte") {
+        if quotes_corrupt_file(str::from_utf8(bytes).unwrap_or_default()) {
             DAMAGED.lock().insert(host::current());
-        }
-        let strays = word_after("Partitions in ").filter(|_| line.contains("were renamed to -stray"));
-        RENAMED.lock().extend(
-            strays.or(word_after("The records from before the move are in ")).map(|it| (host::current(), it.into())),
-        );
-        REBUILDS.lock().extend(word_after("Rebuilding ").map(|it| (host::current(), it.to_owned())));
-        if ALARMS.iter().any(|words| line.contains(words)) {
-            RAISED.lock().push(line.to_owned());
         }
         if self.is_shown {
             io::stderr().write_all(bytes)?;
@@ -104,5 +110,16 @@ struct SimulatedTime;
 impl FormatTime for SimulatedTime {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
         write!(writer, "{:9.3}", process::now().as_secs_f64())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_storage::error::CorruptFile;
+
+    #[test]
+    fn recognizes_the_error_of_a_corrupt_file() {
+        let error = CorruptFile { path: "0.log".into(), position: 7, reason: "wrong checksum".into() };
+        assert!(super::quotes_corrupt_file(&error.to_string()));
     }
 }

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::missing::{Assigned, Others, Traces, Verdict};
 use super::strays::knows_broker;
 use super::{Opening, Place, Replicas};
+use crate::events::{self, Event};
 
 /// Topic id and index.
 pub(super) type Key = (Uuid, i32);
@@ -193,6 +194,7 @@ impl Replicas {
             }
         }
         for log_dir in renamed {
+            events::emit(Event::RenamedLogsFound(log_dir.into()));
             tracing::error!(
                 target: "kafka.log.LogManager",
                 "Partitions in {} were renamed to -stray, for example by an Apache Kafka broker that was started on \
@@ -246,11 +248,14 @@ impl Replicas {
                  that directory to {name}, and start the broker",
                 stray.path.display()
             ),
-            (_, _, Some(old)) => tracing::error!(
-                target: "kafka.log.LogManager",
-                "{name} stays offline: it was moved to another log dir, but cannot be found there. Restore that log \
-                 dir and restart the broker. The records from before the move are in {}", old.path.display()
-            ),
+            (_, _, Some(old)) => {
+                events::emit(Event::RenamedLogsFound(old.path.clone()));
+                tracing::error!(
+                    target: "kafka.log.LogManager",
+                    "{name} stays offline: it was moved to another log dir, but cannot be found there. Restore that log \
+                     dir and restart the broker. The records from before the move are in {}", old.path.display()
+                );
+            }
             _ => tracing::error!(
                 target: "kafka.log.LogManager",
                 "{name} stays offline: its log is not in any online log dir. Restore the missing log dir and restart \

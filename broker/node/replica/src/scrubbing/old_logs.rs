@@ -17,6 +17,7 @@ use super::api::{Status, Urgency};
 use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects::LocalCopy;
 use super::scrubber::{Scrubber, TARGET};
+use crate::events::{self, Event};
 use crate::replica::unproven::Unproven;
 
 /// The pause after a failed attempt doubles up to `PAUSE_MAX`. A change of the partition ends it.
@@ -178,6 +179,7 @@ impl Scrubber {
                     "the cause may be that compaction on that broker has already removed deleted keys and their \
                      tombstones"
                 } else {
+                    events::emit(Event::OldLogDiffers(log.name.clone()));
                     let reason = format!("broker {broker} has different records at the offsets {offsets}");
                     return Ok(Some(Kept { reason, is_alarm: true }));
                 };

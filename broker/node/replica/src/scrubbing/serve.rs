@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::api::{self, Answer, Ask, Job, Reply, Request, Status, Urgency};
 use super::scrubber::{Scrubber, TARGET};
+use crate::events::{self, Event};
 use crate::replica::partition::Partition;
 use crate::store_access::Place;
 
@@ -248,6 +249,7 @@ impl Scrubber {
                 .retain(|it, _| findings.is_offline || !offsets.contains(it) || is_confirmed(*it));
             for Damage { base_offset, reason } in found {
                 if findings.add_corrupt(*base_offset, reason.clone()) {
+                    events::emit(Event::CorruptionFound(partition.topic_partition.clone()));
                     tracing::error!(
                         target: TARGET,
                         "A scrub (check of the stored data) found corruption in {}: {reason}", partition.topic_partition

@@ -16,6 +16,7 @@ use super::api::{Answer, Ask, Job, Record, Status, Urgency};
 use super::compare::{Comparison, Difference, Outcome, Party, describe};
 use super::objects;
 use super::scrubber::{Scrubber, TARGET};
+use crate::events::{self, Event};
 use crate::replica::partition::{Partition, PartitionError};
 use crate::store_access::Place;
 
@@ -160,16 +161,22 @@ impl Scrubber {
     ) {
         let (name, finding) = (&partition.topic_partition, verification.findings.join(". "));
         match verification.verdict {
-            Verdict::Different => tracing::error!(
-                target: TARGET,
-                "The replicas of {name} differ, and nothing was changed on any of them. {finding}. Choose the correct \
-                 replica with: milena verify --topic {} --partition {} --prefer BROKER",
-                name.topic, name.partition
-            ),
-            Verdict::Damaged => tracing::error!(
-                target: TARGET,
-                "{name} has corrupt or missing data that cannot be repaired (see docs/recovery.md). {finding}"
-            ),
+            Verdict::Different => {
+                events::emit(Event::ReplicasDiffer(name.clone()));
+                tracing::error!(
+                    target: TARGET,
+                    "The replicas of {name} differ, and nothing was changed on any of them. {finding}. Choose the correct \
+                     replica with: milena verify --topic {} --partition {} --prefer BROKER",
+                    name.topic, name.partition
+                );
+            }
+            Verdict::Damaged => {
+                events::emit(Event::Unrepairable(name.clone()));
+                tracing::error!(
+                    target: TARGET,
+                    "{name} has corrupt or missing data that cannot be repaired (see docs/recovery.md). {finding}"
+                );
+            }
             Verdict::NotSeen => {
                 tracing::info!(target: TARGET, "{name} could not be verified. The broker will retry. {finding}");
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_replica::events::{Divergence, Event};
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
@@ -17,22 +18,21 @@ const HARMFUL: [Kind; 3] = [Kind::Damage, Kind::RemovedFiles, Kind::StoreAcciden
 /// Runs for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     while !HARMFUL.into_iter().any(|kind| cluster.world.has(kind)) {
-        if let Some(alarm) = trace::take_alarms().into_iter().find(|it| !follows_partial_election(&cluster, it)) {
-            panic!("a false alarm: {alarm}");
+        if let Some((node, alarm)) = trace::take_alarms().into_iter().find(|(_, it)| !follows_partial_election(it)) {
+            panic!("a false alarm on node {node}: {alarm:?}");
         }
         sleep(PAUSE).await;
     }
 }
 
-/// Whether the line reports the rebuild of a diverged log, and an election may have passed that log over.
-fn follows_partial_election(cluster: &Cluster, line: &str) -> bool {
-    let rebuilt = line.split_once("has rebuilt ").filter(|_| line.contains("the leader may be missing records"));
-    let Some((topic, index)) = rebuilt.and_then(|(_, rest)| rest.split(' ').next()?.rsplit_once('-')) else {
-        return false;
-    };
-    let election =
-        cluster.image().and_then(|it| Some(it.topics.partition(topic, index.parse().ok()?)?.partial_election_epoch));
-    election.is_none_or(|epoch| epoch >= 0)
+/// Whether the event is the rebuild of a diverged log that ends before the epoch of a partial election. An unknown epoch is no excuse.
+fn follows_partial_election(event: &Event) -> bool {
+    match event {
+        Event::Rebuilt(_, Some(Divergence { last_epoch: Some(last), partial_election_epoch: Some(election) })) => {
+            last < election
+        }
+        _ => false,
+    }
 }
 
 /// Waits until each partition with several replicas has been verified once more. A leader verifies one partition at a time,
@@ -61,5 +61,29 @@ pub(crate) async fn until_verified(cluster: &Cluster, on_progress: impl Fn()) {
             on_progress();
         }
         sleep(PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::TopicPartition;
+
+    use super::*;
+
+    #[test]
+    fn only_a_partial_election_after_the_last_record_excuses_a_rebuild() {
+        let name = || TopicPartition { topic: "t".into(), partition: 0 };
+        let is_excused = |last_epoch, partial_election_epoch| {
+            follows_partial_election(&Event::Rebuilt(name(), Some(Divergence { last_epoch, partial_election_epoch })))
+        };
+
+        assert!(is_excused(Some(2), Some(3)));
+        for (last, election) in
+            [(Some(3), Some(3)), (Some(4), Some(3)), (Some(0), Some(-1)), (Some(2), None), (None, Some(3))]
+        {
+            assert!(!is_excused(last, election), "{last:?} and {election:?}");
+        }
+        assert!(!follows_partial_election(&Event::Rebuilt(name(), None)));
+        assert!(!follows_partial_election(&Event::RangeRepaired(name())));
     }
 }

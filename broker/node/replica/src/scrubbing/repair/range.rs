@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::{Failure, PAUSE, Target, WAIT_MAX};
+use crate::events::{self, Event};
 use crate::replica::committer::Need;
 use crate::replica::rewriting::Turn;
 use crate::scrubbing::api::{Answer, Ask};
@@ -198,6 +199,7 @@ impl Scrubber {
             target.name
         );
         let blames_disk = matches!(aim, Aim::Damage(_) | Aim::Refused(..) | Aim::Head(_));
+        events::emit(Event::RangeRepaired(target.name.clone()));
         Ok(Some(self.report(target, offsets, &sentence, &reason, blames_disk)))
     }
 

@@ -11,6 +11,7 @@ use milena_storage::{OpenLog, Rebuild};
 use uuid::Uuid;
 
 use super::{Failure, Target};
+use crate::events::{self, Divergence, Event};
 use crate::scrubbing::api::{Answer, Ask, Status};
 use crate::scrubbing::compare::Party;
 use crate::scrubbing::scrubber::{Scrubber, TARGET};
@@ -45,6 +46,7 @@ impl Scrubber {
         source: i32,
         reason: &str,
     ) -> Result<String, Failure> {
+        let divergence = self.divergence(target);
         self.check_directory(target).await?;
         let hold = rand::random();
         let mut copying = Copying { scrubber: self, target, source, hold, copy: None, next_offset: 0, keys_end: 0 };
@@ -52,9 +54,11 @@ impl Scrubber {
         let blames_disk =
             self.host().integrity.of(target.place, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
 
+        events::emit(Event::RebuildStarted(target.name.clone()));
         tracing::info!(target: TARGET, "Rebuilding {} from the log of broker {source}, because {reason}", target.name);
         let note = format!("this log was replaced by a copy of the log of broker {source}, because {reason}");
         let (old, status) = self.holding(target.place, &[source], hold, Box::pin(copying.run(&note))).await?;
+        events::emit(Event::Rebuilt(target.name.clone(), divergence));
         let sentence = format!(
             "Broker {} has rebuilt {} from the log of broker {source}. Its old log is quarantined as {}.",
             self.node.id,
@@ -62,6 +66,21 @@ impl Scrubber {
             old.display()
         );
         Ok(self.report(target, status.log_start_offset..status.log_end_offset, &sentence, reason, blames_disk))
+    }
+
+    /// Returns `None` unless a divergence from the leader is the log's only defect.
+    fn divergence(&self, target: &Target) -> Option<Divergence> {
+        let findings = &self.host().integrity;
+        if !findings.of(target.place, |it| !it.may_replicate() && it.corrupt.is_empty() && it.lost_head.is_empty()) {
+            return None;
+        }
+
+        let image = self.node.image();
+        let registration = image.topics.partition_by_id(target.place.0, target.place.1);
+        Some(Divergence {
+            last_epoch: target.reader.epoch_for_offset(target.reader.log_end_offset() - 1),
+            partial_election_epoch: registration.map(|it| it.partial_election_epoch),
+        })
     }
 
     pub(super) fn to_rebuild(&self, target: &Target) -> Result<(OpenLog, Uuid), Failure> {
