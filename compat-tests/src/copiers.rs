@@ -6,6 +6,7 @@
 use std::{fmt::Write as _, fs, thread, time::Duration};
 
 use clap::Args;
+use milena_test_nodes::phrases;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::SliceRandom as _};
 
 use crate::{
@@ -25,8 +26,6 @@ use crate::{
 const REASSIGNMENTS_PER_KILL: u32 = 5;
 /// A copier that stands still for so long has outlasted its transaction's timeout.
 const STALL: Duration = trace::TRANSACTION_TIMEOUT.saturating_add(Duration::from_secs(5));
-/// Part of the line that a coordinator logs when it aborts a transaction.
-const TIMED_OUT: &str = "because it exceeded its timeout";
 
 /// What the command line says.
 #[derive(Args)]
@@ -92,7 +91,7 @@ fn live(nodes: &mut Nodes<'_>, options: &Options, seed: u64) -> Outcome {
         "{reassignments} reassignments, {kills} kills, {records} records, {transactions} transactions, {timeouts} timed out"
     ));
 
-    let aborted: usize = ids().map(|id| nodes.node(id).log().matches(TIMED_OUT).count()).sum();
+    let aborted: usize = ids().map(|id| nodes.node(id).log().matches(phrases::TRANSACTION_TIMED_OUT).count()).sum();
     if aborted > timeouts {
         return Err(format!("the brokers saw {aborted} timeouts, the copiers only {timeouts}").into());
     }

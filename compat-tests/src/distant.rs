@@ -10,6 +10,7 @@ use std::{
 };
 
 use clap::Args;
+use milena_test_nodes::phrases;
 
 use crate::{
     Outcome,
@@ -90,7 +91,7 @@ fn live(nodes: &mut Nodes<'_>, options: &Options, tools: &Tools) -> Outcome {
     if last != first {
         return Err(format!("the controller and its epoch were {first:?}, and are {last:?}").into());
     }
-    if let Some(line) = nodes.node(leader).log().lines().find(|line| line.contains("Fencing broker")) {
+    if let Some(line) = nodes.node(leader).log().lines().find(|line| line.contains(phrases::FENCING)) {
         return Err(line.into());
     }
 

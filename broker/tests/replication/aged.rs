@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use milena_protocol::record_batch::set_base_offset;
+use milena_test_nodes::phrases;
 
 use super::*;
 
@@ -119,7 +120,7 @@ fn a_replica_has_the_keys_of_a_leader_that_was_elected_uncleanly() {
     for keys in ["", "unclean.leader.election.enable=true\n"] {
         let mut cluster = returned_after_an_unclean_election(keys);
         assert_eq!(cluster.values_of(1, "key"), [Some("old".to_owned())]);
-        cluster.until_printed(1, "has rebuilt t-0 from the log of broker 2");
+        cluster.until_printed(1, &format!("{} t-0 from the log of broker 2", phrases::REBUILT));
         let (code, said) = cluster.verify("");
         assert_eq!(code, 0, "{said}");
     }
@@ -150,7 +151,7 @@ fn a_replica_keeps_its_whole_log_if_its_leader_has_copied_a_compacted_epoch() {
     cluster.start(2);
     cluster.until_in_sync(&[2, 3]);
     let log = cluster.log(2);
-    assert!(!log.contains("Truncating t-0") && !log.contains("has rebuilt"), "{log}");
+    assert!(!log.contains(&format!("{}t-0", phrases::TRUNCATING)) && !log.contains(phrases::REBUILT), "{log}");
 }
 
 /// Only the first start knew that the log was an older copy. After a second one, the replica continued it across the gap.

@@ -6,6 +6,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, ListOf
 
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use milena_test_nodes::phrases;
 
 use super::*;
 
@@ -39,6 +40,7 @@ fn a_replica_that_lags_leads_only_when_somebody_asks_for_it() {
     cluster.stop(2);
     assert_eq!(cluster.until_in_sync(&[1]).leader_id, 1);
     assert_eq!(cluster.read_all()[&lost], "instead", "the old leader has truncated its log");
+    cluster.until_printed(1, &format!("{}t-0", phrases::TRUNCATING));
 }
 
 /// It had to copy the records that the new leader lacks, and stayed out of sync for lack of room.

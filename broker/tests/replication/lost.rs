@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use milena_test_nodes::Process;
+use milena_test_nodes::{Process, phrases};
 
 use super::*;
 use crate::small_disk::SmallDisk;
@@ -270,7 +270,10 @@ fn preferring_a_replica_without_its_oldest_segment_deletes_no_records_of_a_sound
     until("the sound replica leads", || cluster.partition().filter(|it| it.leader_id == 2));
 
     let (code, said) = cluster.verify("--partition 0 --prefer 1");
-    assert!(code == 1 && !said.contains("declared the offsets") && !said.contains("declared its offsets"), "{said}");
+    assert!(
+        code == 1 && !said.contains(phrases::DECLARED_LOST) && !said.contains(phrases::DECLARED_LOST_NOTE),
+        "{said}"
+    );
     assert_eq!(cluster.produce("fourth"), 3);
     assert_eq!(cluster.served(2, TOPIC).unwrap().unwrap().len(), 4);
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use milena_protocol::kafka_uuid;
+use milena_test_nodes::phrases;
 
 use super::*;
 
@@ -131,7 +132,7 @@ fn a_broker_with_a_separate_metadata_disk_takes_the_place_of_the_active_controll
         &format!("{keys}\ncontroller.quorum.voters=\ncontroller.quorum.bootstrap.servers={}", voters.join(",")),
     );
     cluster.start(id);
-    assert!(!cluster.log(id).contains("can now vote"));
+    assert!(!cluster.log(id).contains(phrases::CAN_VOTE));
 
     let listeners =
         format!("PLAINTEXT://{},CONTROLLER://127.0.0.1:{}", cluster.address(id), milena_test_nodes::free_port());
@@ -144,7 +145,7 @@ fn a_broker_with_a_separate_metadata_disk_takes_the_place_of_the_active_controll
     let active = until("a controller is active", || cluster.controller_of(1));
     cluster.remove_controller(active, &directory_id(&cluster.metadata_dir(active)));
     cluster.until_voters(&(1..=4).filter(|id| *id != active).collect::<Vec<_>>());
-    assert!(!cluster.log(active).contains("was not completed"));
+    assert!(!cluster.log(active).contains(phrases::VOTER_CHANGE_FAILED));
 }
 
 /// The last leader was described with a lag of 0, by itself and by a broker.
@@ -173,10 +174,10 @@ fn a_paused_follower_does_not_report_a_lost_quorum() {
     let paused = until("a controller is active", || cluster.controller_of(1)) % 3 + 1;
     cluster.signal(paused, "STOP");
     cluster.until_in_sync(&(1..=3).filter(|id| *id != paused).collect::<Vec<_>>());
-    let before = cluster.log(paused).matches("quorum has no leader").count();
+    let before = cluster.log(paused).matches(phrases::NO_QUORUM_LEADER).count();
     cluster.signal(paused, "CONT");
     cluster.until_in_sync(&[1, 2, 3]);
-    assert_eq!(cluster.log(paused).matches("quorum has no leader").count(), before);
+    assert_eq!(cluster.log(paused).matches(phrases::NO_QUORUM_LEADER).count(), before);
 }
 
 /// `tests/data/format-5` says what is in them.

@@ -14,6 +14,8 @@ use kafka_protocol::messages::{
 
 use super::aged::COMPACTING;
 use super::lost::{FOURTH, KEEPING, four_brokers, quarantined};
+use milena_test_nodes::phrases;
+
 use super::*;
 
 const OFFSETS: &str = "__consumer_offsets";
@@ -510,7 +512,7 @@ fn a_replica_keeps_a_commit_marker_whose_epoch_its_leader_has_compacted() {
         (answer.responses[0].partitions[0].last_stable_offset == end).then_some(())
     });
     let log = cluster.log(2);
-    assert!(!log.contains("Truncating t-0") && !log.contains("has rebuilt"), "{log}");
+    assert!(!log.contains(&format!("{}t-0", phrases::TRUNCATING)) && !log.contains(phrases::REBUILT), "{log}");
 }
 
 fn copy_dir(from: &Path, to: &Path) {

@@ -12,6 +12,7 @@ use milena_controller::{
     VoterAddress,
     stand_in::{Heard, StandIn},
 };
+use milena_test_nodes::phrases;
 use milena_test_nodes::{free_port, try_until};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{runtime::Runtime, task::JoinHandle};
@@ -213,7 +214,7 @@ pub(super) fn controllers_alone(growth: &mut Growth<'_>) -> Outcome {
 /// The ids of the brokers that a controller has decided to fence.
 fn fenced_brokers(controllers: &[Broker]) -> Outcome<BTreeSet<i32>> {
     let logs = controllers.iter().map(Broker::log).collect::<Outcome<String>>()?;
-    Ok(logs.split("Fencing broker ").skip(1).filter_map(|rest| rest.split(' ').next()?.parse().ok()).collect())
+    Ok(logs.split(phrases::FENCING).skip(1).filter_map(|rest| rest.split(' ').next()?.parse().ok()).collect())
 }
 
 fn timed(work: impl FnOnce() -> Outcome) -> Outcome<f64> {

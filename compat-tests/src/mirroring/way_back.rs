@@ -3,6 +3,7 @@
 use std::mem;
 
 use milena_mirror::api::{Request, State};
+use milena_test_nodes::phrases;
 
 use super::{
     failures::FAILED,
@@ -185,7 +186,7 @@ pub(super) fn acls(pair: &mut Pair) -> Outcome {
 
     tool(&pair.target, "acls --add --deny-principal User:* --operation Write --topic *")?;
     let printed = pair.run("--stop --force")?;
-    require(!printed.contains("Producers can write"), &printed)?;
+    require(!printed.contains(phrases::PRODUCERS_CAN_WRITE), &printed)?;
     require_words(&printed, &["--remove --deny-principal 'User:*' --operation Write --topic '*'"])
 }
 

@@ -9,6 +9,7 @@
 //! The binary is the one in `MILENA_BIN`, or else the one that Cargo has built for the tests of the package `milena`. A test that needs
 //! more names the tools of `cargo xtask tools`, as in `#[ignore = "needs kcat and root"]`. The gate or a part then runs it.
 
+pub mod phrases;
 mod ports;
 mod process;
 

@@ -2,6 +2,8 @@
 
 use std::{fs, thread};
 
+use milena_test_nodes::phrases;
+
 use super::{KAFKA, LAST_FETCH, MILENA, balance, begin, replicas, tool, until_partition, until_values, write};
 use crate::{
     Outcome,
@@ -20,7 +22,10 @@ fn until_leads(site: &Site, id: usize, topic: &str) -> Outcome {
 pub(super) fn follow_each_other(site: &mut Site) -> Outcome {
     let said = begin(site)?;
     for part in ["Brokers that run Apache Kafka: [2]", "Off while joined", "Nothing was changed"] {
-        require(said.contains(part) && !said.contains("not compared"), &format!("{part:?} in the dry run: {said}"))?;
+        require(
+            said.contains(part) && !said.contains(phrases::CONFIG_NOT_COMPARED),
+            &format!("{part:?} in the dry run: {said}"),
+        )?;
     }
 
     for (leader, follower) in [(KAFKA, MILENA), (MILENA, KAFKA)] {
