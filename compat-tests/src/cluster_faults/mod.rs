@@ -24,6 +24,7 @@ use std::{
 };
 
 use clap::Args;
+use milena_test_nodes::phrases;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::{
@@ -81,6 +82,10 @@ pub(crate) struct Options {
     /// Under Kafka's controllers, with one or two Kafka brokers.
     #[arg(long, conflicts_with_all = ["tables", "tiered", "damage"])]
     joined: bool,
+    /// Only Milena brokers lead, so the round has the full load and time retention. All three brokers run Milena, because after a
+    /// fault Kafka's controller can elect any in-sync follower.
+    #[arg(long, requires = "joined")]
+    milena_leads: bool,
     /// At most so many faults in a round, instead of two or three.
     #[arg(long, default_value_t = FAULTS.end)]
     faults: usize,
@@ -96,7 +101,7 @@ impl Options {
     /// Beside damage, a fault must leave the other copies alone, and must not need all replicas.
     fn allows(&self, fault: Fault) -> bool {
         match fault {
-            Fault::Swap(_) => self.joined,
+            Fault::Swap(_) => self.joined && !self.milena_leads,
             // These test Milena's controllers.
             _ if self.joined => fault.voters().is_none() && !matches!(fault, Fault::OldBackup(_)),
             _ => !self.damage || fault.errors().is_empty() && fault.voters().is_none(),
@@ -138,7 +143,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         round.arg(std::env::current_exe()?).args(["cluster-faults", "--round", &progress.next_seed.to_string()]);
         round.args(may_be_apart.then_some("--apart")).args(options.groups.then_some("--groups"));
         round.args(options.tiered.then_some("--tiered")).args(options.damage.then_some("--damage"));
-        round.args(options.joined.then_some("--joined"));
+        round.args(options.joined.then_some("--joined")).args(options.milena_leads.then_some("--milena-leads"));
         round.args(options.tables.then_some("--tables")).args(["--faults", &options.faults.to_string()]);
         let ended = round.env("TMPDIR", scratch.path()).status()?;
         progress.note(ended.success())?;
@@ -177,7 +182,10 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     if options.tiered {
         nodes.prepare_tiering()?;
     }
-    if options.joined {
+    if options.milena_leads {
+        nodes.prepare_joining(Program::kafka(tools, Release::V4_4_0), &[])?;
+        story.push("Kafka on the controllers only".to_owned());
+    } else if options.joined {
         let one = random.random_range(ids());
         let brokers = if random.random() { &[one][..] } else { &others(one) };
         nodes.prepare_joining(Program::kafka(tools, Release::V4_4_0), brokers)?;
@@ -201,7 +209,7 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let kinds = [(options.groups, "-groups"), (options.tables, "-tables"), (options.tiered, "-tiered")];
     let suffix: String = kinds
         .into_iter()
-        .chain([(options.damage, "-damage"), (options.joined, "-joined")])
+        .chain([(options.damage, "-damage"), (options.joined, "-joined"), (options.milena_leads, "-milena-leads")])
         .filter_map(|(is_on, name)| is_on.then_some(name))
         .collect();
     keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}{suffix}"))
@@ -263,6 +271,9 @@ fn live(
         story.extend(damage.iter().map(Damage::to_string).chain([fault.to_string()]));
         errors.declare(fault.errors());
         fault.strike(nodes, network, clients.topics(), random)?;
+        if options.milena_leads && nodes.has_kafka_broker() {
+            return Err("a broker runs Kafka and can become a leader, although only Milena may lead".into());
+        }
         if let Some(damage) = damage {
             large::until_whole(nodes)?;
             damage.until_healed(nodes, tools)?;
@@ -282,7 +293,7 @@ fn live(
             return Err(format!("Kafka on node {id} cannot compact a log: {line}").into());
         }
         // No other fault damages a file, whatever errors it may cause.
-        match log.lines().find(|line| !options.damage && line.contains("] ERROR ") && line.contains(" is corrupt")) {
+        match log.lines().find(|line| !options.damage && line.contains("] ERROR ") && line.contains(phrases::CORRUPT)) {
             Some(line) => Err(format!("node {id} calls a log corrupt: {line}").into()),
             None => errors.check(&log),
         }

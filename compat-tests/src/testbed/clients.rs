@@ -23,14 +23,14 @@ impl Clients {
     pub(crate) fn records(nodes: &Nodes<'_>, tools: &Tools, random: &mut SmallRng) -> Outcome<Self> {
         nodes.create_topic(records::TOPIC, PARTITIONS)?;
         let java = if random.random() { Some(tools) } else { None };
-        let start = if nodes.is_joined() { Records::start_beside_kafka } else { Records::start };
+        let start = if nodes.has_kafka_broker() { Records::start_beside_kafka } else { Records::start };
         Ok(Self::Records(start(&nodes.bootstrap(), java, random)?))
     }
 
     /// Creates the topics and starts the members of groups.
     pub(crate) fn groups(nodes: &Nodes<'_>, random: &mut SmallRng) -> Outcome<Self> {
         crash_groups::TOPICS.iter().try_for_each(|topic| nodes.create_topic(topic, PARTITIONS))?;
-        let start = if nodes.is_joined() { World::start_beside_kafka } else { World::start };
+        let start = if nodes.has_kafka_broker() { World::start_beside_kafka } else { World::start };
         Ok(Self::Groups(start(&nodes.bootstrap(), random)))
     }
 

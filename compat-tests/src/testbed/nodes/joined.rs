@@ -30,8 +30,10 @@ impl Nodes<'_> {
             node.add_settings(&format!("controller.quorum.voters={}\nnum.replica.fetchers=2\n", voters.join(",")))?;
         }
         for id in ids() {
-            // After a power cut, Kafka can read the timestamp 0 from its time indexes, and then deletes those segments as expired.
-            self.node(id).add_settings("log.retention.ms=-1\n")?;
+            if !brokers.is_empty() {
+                // After a power cut, Kafka can read the timestamp 0 from its time indexes, and then deletes those segments as expired.
+                self.node(id).add_settings("log.retention.ms=-1\n")?;
+            }
             let listener = format!("PLAINTEXT://{}", self.network.address(id));
             self.node(id).add_settings(&format!(
                 "process.roles=broker\nlisteners={listener}\nadvertised.listeners={listener}\nadoption.join=true\n"
@@ -50,6 +52,10 @@ impl Nodes<'_> {
 
     pub(crate) fn is_joined(&self) -> bool {
         self.joined.is_some()
+    }
+
+    pub(crate) fn has_kafka_broker(&self) -> bool {
+        ids().any(|id| self.kafka_of(id).is_some())
     }
 
     /// Kafka, if this node runs it.
