@@ -41,7 +41,7 @@ pub struct Situation<'a> {
 pub enum Repair {
     /// The leader has deleted the lost oldest records below this offset, or has given them up.
     Forget(Offset),
-    /// No assigned replica has these lost oldest records. They are recorded as lost, and readers go on.
+    /// No assigned replica can restore these lost oldest records. They are recorded as lost, and readers go on.
     GiveUp(Range<Offset>),
     /// The same for the vanished segments of a compacted log.
     GiveUpVanished,
@@ -131,7 +131,8 @@ impl Situation<'_> {
             return self.source_of_rebuild().map(Repair::Rebuild);
         }
 
-        let holders = self.logs().filter(|(peer, log)| sources.contains(&peer.id) && log.offsets.end > lost.start);
+        // A copy is checked against the leader epochs at its end, so the oldest records come back from the newest down.
+        let holders = self.logs().filter(|(peer, log)| sources.contains(&peer.id) && log.offsets.end >= lost.end);
         let head_from = holders.map(|(_, log)| log.offsets.start.max(lost.start)).min().filter(|it| lost.contains(it));
         if head_from.is_some() || !(sources.is_empty() || self.integrity.corrupt.is_empty()) {
             return Ok(Repair::CopyRange { sources, head_from });
@@ -203,9 +204,25 @@ impl Situation<'_> {
         if self.peers.iter().any(|peer| peer.log.is_none() && !peer.is_leaving) {
             return None;
         }
-        let holders = self.logs().filter(|(_, log)| !log.offsets.is_empty() && log.offsets.end > lost.start);
-        let end = holders.map(|(_, log)| log.offsets.start).fold(lost.end, Offset::min);
+        let end = self.restorable_from(lost.end);
         (end > lost.start).then_some(Repair::GiveUp(lost.start..end))
+    }
+
+    /// The lowest offset from which the other replicas can restore all records up to `log_start`, where this leader's log begins.
+    ///
+    /// Records that end before a gap cannot be restored. Their replica quarantines them once they are declared lost.
+    fn restorable_from(&self, log_start: Offset) -> Offset {
+        // Any replica that overlaps this log can catch up with it, and then take over as the leader.
+        let overlapping = self.logs().filter(|(_, log)| log.offsets.contains(&log_start));
+        let mut start = overlapping.map(|(_, log)| log.offsets.start).fold(log_start, Offset::min);
+
+        // Ranges from several replicas can be joined, if no log is compacted.
+        let may_copy = |log: &&PeerLog| !self.is_compacted && !log.is_compacted && log.may_give_range;
+        let sources = || self.logs().map(|(_, log)| log).filter(may_copy);
+        while let Some(log) = sources().find(|log| log.offsets.start < start && start <= log.offsets.end) {
+            start = log.offsets.start;
+        }
+        start
     }
 
     /// Whether each vanished segment of this log has vanished on all other replicas, too.
@@ -283,7 +300,12 @@ mod tests {
                 Ok(Repair::GiveUp(lost)) => {
                     seen[1] = true;
                     assert!(it.leader == Some(1) && it.integrity.lost_head.contains(&(lost.end - 1)), "{it:?}");
-                    let lacks = |log: &PeerLog| !lost.clone().any(|offset| log.offsets.contains(&offset));
+                    let can_restore = |log: &PeerLog| {
+                        let may_copy = !it.is_compacted && !log.is_compacted && log.may_give_range;
+                        let can_catch_up = log.offsets.contains(&it.integrity.lost_head.end);
+                        log.offsets.contains(&(lost.end - 1)) && (may_copy || can_catch_up)
+                    };
+                    let lacks = |log: &PeerLog| !can_restore(log);
                     assert!(it.peers.iter().all(|peer| peer.log.as_ref().map_or(peer.is_leaving, lacks)), "{it:?}");
                 }
                 Ok(Repair::CopyRange { sources, .. }) => {
@@ -320,6 +342,34 @@ mod tests {
                 assert_eq!(it.may_give_up(), Err(Obstacle::LeaderHasThem(2)));
             }
         });
+    }
+
+    /// A follower had some of the lost records, so the leader waited for a copy that could never succeed. The follower could not fetch
+    /// until then, and writes stopped.
+    #[test]
+    fn lost_oldest_records_are_awaited_only_if_they_reach_the_leaders_log() {
+        let copy = |head_from| Ok(Repair::CopyRange { sources: vec![2, 3], head_from: Some(head_from) });
+        let cases = [
+            (false, [10..15, 0..0], Ok(Repair::GiveUp(10..20))),
+            (false, [10..14, 15..50], Ok(Repair::GiveUp(10..15))),
+            (false, [10..15, 15..50], copy(15)),
+            (false, [10..20, 0..0], copy(10)),
+            (true, [10..20, 0..0], Ok(Repair::GiveUp(10..20))),
+            (true, [10..15, 15..50], Ok(Repair::GiveUp(10..15))),
+            (true, [10..21, 0..0], Err(Obstacle::AwaitsBroker(2))),
+        ];
+        for (is_compacted, logs, expected) in cases {
+            let peer = |(id, offsets)| Peer {
+                is_in_sync: false,
+                log: sound(id, is_compacted).log.map(|log| PeerLog { offsets, ..log }),
+                ..sound(id, is_compacted)
+            };
+            let peers: &[Peer] = &(2..).zip(logs).map(peer).collect::<Vec<_>>();
+            let integrity = &Integrity { lost_head: 10..20, ..Integrity::default() };
+            let it =
+                Situation { id: 1, integrity, is_compacted, vanished: &[], offline_end: None, leader: Some(1), peers };
+            assert_eq!(it.next_repair(), expected, "{it:?}");
+        }
     }
 
     #[test]
