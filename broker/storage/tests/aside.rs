@@ -143,6 +143,18 @@ fn a_raised_start_keeps_the_whole_batch_in_which_it_lies_and_waits_for_room() {
     assert_eq!((offsets(&log), offsets_aside(&disk)), (vec![3, 4, 5], vec![0, 1, 2, 3]));
 }
 
+/// A follower with paused retention does this for each DeleteRecords.
+#[test]
+fn a_start_that_is_raised_in_steps_copies_each_batch_once() {
+    let disk = SimDisk::new(1);
+    let mut log = Opener::sim(&disk).open();
+    (0..4).for_each(|_| _ = append(&mut log, &["a"]));
+    for offset in 1..=3 {
+        log.start_keeping(offset, NOW + offset, Reason::Replication).unwrap();
+    }
+    assert_eq!((offsets(&log), offsets_aside(&disk)), (vec![3], vec![0, 1, 2]));
+}
+
 #[test]
 fn a_truncation_that_keeps_waits_for_room() {
     let disk = SimDisk::new(1);

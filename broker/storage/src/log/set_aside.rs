@@ -81,8 +81,13 @@ impl Log {
         // A batch may have records on both sides.
         let found = holding.find(offset, holding.size())?;
         let end = found.map_or(holding.size(), |it| it.position + if it.base_offset < offset { it.size } else { 0 });
-        if end > 0 {
-            shelf.copy(&holding, std::slice::from_ref(&(0..end))).map_err(|error| self.broken_unless_full(error))?;
+        // The batches below the log start are deleted or quarantined already.
+        let first = holding.find(self.log_start_offset, holding.size())?;
+        let start = first.map_or(holding.size(), |it| it.position);
+        if start < end {
+            shelf
+                .copy(&holding, std::slice::from_ref(&(start..end)))
+                .map_err(|error| self.broken_unless_full(error))?;
         }
         self.save_history_up_to(holding.base_offset());
         self.cutting(|log| {
