@@ -115,6 +115,8 @@ pub struct LogConfig {
     pub local_retention_ms: i64,
     /// `local.retention.bytes`; -2: as `retention.bytes`.
     pub local_retention_bytes: i64,
+    /// Whether retention and compaction are paused, because these settings may come from outdated metadata.
+    pub is_retention_paused: bool,
     /// The only value that differs between the partitions of a topic.
     pub mirror: MirrorPhase,
 }
@@ -152,6 +154,7 @@ impl Default for LogConfig {
             remote_copy_lag_bytes: -1,
             local_retention_ms: -2,
             local_retention_bytes: -2,
+            is_retention_paused: false,
             mirror: MirrorPhase::None,
         }
     }

@@ -33,7 +33,7 @@ pub fn deletable<E>(
 ) -> Result<usize, E> {
     let mut count =
         prefix(segments, high_watermark, |segment, is_active| !is_active && segment.end_offset <= log_start_offset);
-    if !config.cleanup_policy.delete || config.mirror == MirrorPhase::Copying {
+    if !config.cleanup_policy.delete || config.is_retention_paused || config.mirror == MirrorPhase::Copying {
         return Ok(count);
     }
     count += breached_by_size(segments.get(count..).unwrap_or_default(), config.retention_bytes, high_watermark);
@@ -133,6 +133,15 @@ mod tests {
         check(&of, LimitsFor { retention_bytes: 5, ..NO_LIMIT }, 0, 30, 2);
         check(&of, LimitsFor { retention_bytes: 15, ..NO_LIMIT }, 0, 30, 0);
         check(&of, LimitsFor { retention_bytes: 16, ..NO_LIMIT }, 0, 30, 0);
+    }
+
+    #[test]
+    fn a_paused_log_loses_only_the_segments_below_its_start() {
+        let config =
+            LogConfig { retention_ms: 1, retention_bytes: 0, is_retention_paused: true, ..LogConfig::default() };
+        let of = [(10, 5, 1), (20, 5, 1), (30, 5, 1)];
+        assert_eq!(count(&of, &config, 1_000, 0, 30), 0);
+        assert_eq!(count(&of, &config, 1_000, 15, 30), 1);
     }
 
     #[test]

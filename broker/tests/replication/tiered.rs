@@ -278,6 +278,19 @@ fn a_restored_cluster_has_the_tier_of_its_backup_and_removes_nothing_without_con
 }
 
 #[test]
+fn paused_retention_keeps_the_tier_and_still_frees_the_disk() {
+    let cluster = Cluster::tiered(&[1, 2, 3]);
+    cluster.alter_config(ConfigResourceType::Broker, "log.retention.paused", Some("true"));
+    cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("1000"));
+    cluster.tier(&["a", "b", "c"]);
+    cluster.delete_records(1);
+    cluster.expect(1, &["b", "c"]);
+
+    cluster.alter_config(ConfigResourceType::Broker, "log.retention.paused", None);
+    until("retention has emptied the store", || cluster.chunks().is_empty().then_some(()));
+}
+
+#[test]
 fn a_leader_finds_the_segments_that_restored_metadata_lacks() {
     let mut cluster = Cluster::tiered(&[1, 2, 3]);
     cluster.tier(&["a"]);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::UNASSIGNED_DIRECTORY;
-use crate::image::{MetadataImage, pause_removal};
+use crate::image::{MetadataImage, pause_removal, pause_retention};
 use crate::mirror::MirrorState;
 use crate::record::{MirrorRecord, NO_LEADER, PartitionRecord, ProducerIdsRecord, Record};
 
@@ -25,6 +25,15 @@ const MIRROR_IN_DOUBT: &str = "The cluster metadata was recovered from a copy th
 /// A topic and the index of a partition.
 pub type Name = (Arc<str>, i32);
 
+/// Where the survivor's metadata comes from. Only the operator knows: a snapshot of a disk looks like the disk itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// The survivor's own disk, as it was when the quorum was lost.
+    Current,
+    /// It may be a backup, with outdated topic settings. Retention and compaction are paused.
+    Backup,
+}
+
 /// The new metadata, and what it costs.
 #[derive(Debug, Clone)]
 pub struct Recovered {
@@ -39,7 +48,7 @@ pub struct Recovered {
 }
 
 /// Drops the brokers in `gone`. `founder` is the new identity, which the disks of the old quorum do not have.
-pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid) -> Recovered {
+pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid, origin: Origin) -> Recovered {
     let (mut in_sync, mut behind, mut lost) = (Vec::new(), Vec::new(), Vec::new());
     let mut records = image.records();
     records.retain(|record| !matches!(record, Record::RegisterBroker(broker) if gone.contains(&broker.broker_id)));
@@ -65,6 +74,10 @@ pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid) -> Re
             }
             _ => {}
         }
+    }
+
+    if origin == Origin::Backup {
+        records.push(pause_retention());
     }
 
     // The store may have objects that only the lost metadata knew.

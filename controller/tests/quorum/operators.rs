@@ -1,7 +1,7 @@
 //! What operators do to a quorum: they change its voters in the files, close a port, and recover it from one node.
 
 use milena_controller::{Recovery, set_metadata_aside};
-use milena_metadata::recovery::recover;
+use milena_metadata::recovery::{Origin, recover};
 
 use super::*;
 
@@ -107,7 +107,7 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
     end_all(controllers).await;
     let recovery = open();
     assert!(recovery.answering(&env).await.unwrap().is_empty());
-    let image = recover(recovery.image(), &[2, 3].into(), Uuid::from_u128(77)).image;
+    let image = recover(recovery.image(), &[2, 3].into(), Uuid::from_u128(77), Origin::Current).image;
     recovery.found(&image).unwrap();
 
     let survivor = nodes.start(1).await;

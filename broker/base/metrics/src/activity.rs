@@ -51,6 +51,10 @@ pub struct Activity {
     /// At most 1,000 partitions that wait for offline replicas although another one runs: topic, index, and the awaited brokers.
     /// The client may describe the topics.
     pub waiting: Vec<(String, i32, Vec<i32>)>,
+    /// Whether the whole cluster has paused retention and compaction.
+    pub is_retention_paused: bool,
+    /// At most 1,000 topics whose retention and compaction are paused on this broker. The client may describe them.
+    pub paused_topics: Vec<String>,
     /// Whether this broker has lately refused a read because nothing confirms that it still leads.
     pub refuses_reads: bool,
     /// Why this broker cannot connect to a leader that it follows, by the leader's id.

@@ -223,6 +223,8 @@ metrics! {
         "Size of the disk of a log dir.";
     ASIDE: Gauge "milena_log_dir_aside_bytes" [path]
         "Quarantined bytes in a log dir. They stay until an operator removes them.";
+    RETENTION_PAUSED: Gauge "milena_retention_paused_partitions" []
+        "Replicas on this broker whose retention and compaction are paused after a restore of the metadata.";
     RECENT_REPAIRS: Gauge "milena_log_dir_recent_repairs" [path]
         "Repairs of corrupt or missing segments in a log dir in the last 30 days.";
     REPAIRS: Counter "milena_repairs_total" []

@@ -314,24 +314,23 @@ kinds! {
         title: "Partitions have no leader, because the election waits for an offline replica",
         consequence: "These partitions are unavailable. The offline replica may hold the only copy of records that \
             were acknowledged to producers.",
-        cure: "Start the offline broker with all its disks. If you cannot, run the command below. For every partition \
-            without a leader, the command elects the most up-to-date running replica. Records that only the offline \
-            replica has are then lost. If that replica returns later, its broker moves these records out of the log \
-            into quarantine files. To list them, run \"milena storage aside\".",
+        cure: "Start the offline broker with all its disks. If you cannot, run the command below. It shows the way \
+            out that loses least for each partition, and changes nothing without --yes. If the offline replica returns \
+            later, its broker moves the lost records into quarantine files. To list them, run \"milena storage aside\".",
     }
     LOG_DIR_MISSING "log-dir-missing" Error {
         title: "Partitions have no leader, and their log dir is missing on a broker",
         consequence: "The partitions stay offline until the missing disk returns, because that disk may have the last \
             copy of their records.",
         cure: "Stop the broker, mount the disk, and start the broker again. If the disk is permanently lost, start all \
-            other brokers that have a replica, and run the command below. The command is a last resort: records are \
-            lost unless a running replica has them.",
+            other brokers that have a replica, and run the command below. It shows what the running replicas still \
+            have, and changes nothing without --yes.",
     }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",
         consequence: "Clients cannot produce to or consume from these partitions.",
-        cure: "Start a broker that has a replica of these partitions. If none of these brokers can be started, follow \
-            docs/recovery.md.",
+        cure: "Start a broker that has a replica of these partitions. If that does not help, milena \
+            recover-partitions shows the way out that loses least. See docs/recovery.md.",
     }
     PARTITIONS_UNDER_MIN_ISR "partitions-under-min-isr" Error {
         title: "Partitions have too few in-sync replicas",
@@ -404,6 +403,18 @@ kinds! {
         title: "A log dir is offline",
         consequence: "The broker does not serve the replicas in this log dir.",
         cure: "Repair or replace the disk, and restart the broker. The broker's log has the error.",
+    }
+    RETENTION_PAUSED "retention-paused" Warning {
+        title: "Retention and compaction are paused, because the cluster metadata may have been restored from a backup",
+        consequence: "The disks fill up, and a lower retention frees no space.",
+        cure: "Check the retention and the cleanup.policy of each topic, and repeat the changes that were made after \
+            the backup. Then resume with the command below. The brokers then remove records as these settings say.",
+    }
+    TOPIC_RETENTION_PAUSED "topic-retention-paused" Warning {
+        title: "A broker has paused the retention and compaction of topics whose settings changed with its metadata",
+        consequence: "These topics keep growing on that broker.",
+        cure: "Correct the settings: the broker's log has their previous values. Or, to accept them, remove the file \
+            milena-retention.paused from the broker's metadata log dir, and restart the broker.",
     }
     DISK_FULL "disk-full" Error {
         title: "A disk is full",

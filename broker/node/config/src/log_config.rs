@@ -43,6 +43,7 @@ pub(super) fn of_broker(values: &Values) -> LogConfig {
         remote_copy_lag_bytes: values.long("log.remote.copy.lag.bytes"),
         local_retention_ms: values.long("log.local.retention.ms"),
         local_retention_bytes: values.long("log.local.retention.bytes"),
+        is_retention_paused: false,
         mirror: MirrorPhase::None,
     }
 }

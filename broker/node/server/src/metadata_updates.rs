@@ -17,6 +17,7 @@ use crate::kept_security;
 use crate::logging::isr::IsrLog;
 use crate::logging::{leaders, lifecycle};
 use crate::node::Node;
+use crate::replaced_metadata;
 
 /// How often to retry partitions whose log could not be created because the disk was full, or has been healed.
 const RETRY: Duration = Duration::from_secs(1);
@@ -51,6 +52,7 @@ pub(crate) async fn apply_all(
         let Some(change) = change else { return };
         if !change.delta.configs.is_empty() {
             node.live.on_image(&change.image);
+            replaced_metadata::log_pause(&node.image(), &change.image);
             node.replication_quotas.configure(&change.delta.configs, &change.image);
         }
         if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker) {

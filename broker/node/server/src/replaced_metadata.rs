@@ -1,7 +1,11 @@
 //! A broker whose metadata is replaced by that of restored or recovered controllers, which may be older than its logs.
 //!
 //! Older metadata must not remove records. So the broker registers as after a crash, and the best log leads, not the one that
-//! was in sync at the backup. And it pauses retention and compaction of each topic whose settings for them have changed.
+//! was in sync at the backup.
+//!
+//! After a restore, `milena storage recover` pauses retention and compaction in the metadata, for the whole cluster. Metadata
+//! without that pause may be outdated, too: the operator may have skipped the command. The broker then pauses each topic whose
+//! settings for retention or compaction have changed.
 //!
 //! Both files are in the metadata log dir, and have a line for each topic: its name, a space, its id and its settings.
 
@@ -9,9 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use milena_metadata::image::{ConfigMap, MetadataImage, REMOTE_STORAGE_ENABLE};
+use milena_metadata::image::{ConfigMap, MetadataImage, REMOTE_STORAGE_ENABLE, RETENTION_PAUSED};
 use milena_protocol::kafka_uuid;
-use milena_storage::LogConfig;
 use milena_storage::disk::Disk;
 
 /// The topics of the metadata that was replaced. It is removed when the broker has registered and has the new metadata.
@@ -20,6 +23,10 @@ const REPLACED: &str = "milena-metadata.replaced";
 const PAUSED: &str = "milena-retention.paused";
 /// Parts of the names of all keys of topics and brokers that say which records are removed.
 const KEYS: [&str; 4] = ["retention", "cleanup.policy", "compaction.lag", REMOTE_STORAGE_ENABLE];
+
+/// The command that ends the pause of the whole cluster.
+pub const RESUME_COMMAND: &str = "milena configs --bootstrap-server HOST:PORT --alter --entity-type brokers \
+    --entity-default --delete-config log.retention.paused";
 
 type Topics = BTreeMap<String, String>;
 
@@ -48,7 +55,24 @@ pub(crate) fn protects_records(disk: &dyn Disk, dir: &Path) -> bool {
     is_noted(disk, dir).unwrap_or(true) || !read(disk, &dir.join(PAUSED)).is_ok_and(|topics| topics.is_empty())
 }
 
-/// Topics from which no record is removed until their settings change.
+/// Logs the beginning or the end of the whole cluster's pause.
+pub(crate) fn log_pause(before: &MetadataImage, after: &MetadataImage) {
+    match (before.is_retention_paused(), after.is_retention_paused()) {
+        (false, true) => tracing::warn!(
+            target: "kafka.log.LogManager",
+            "Retention and compaction of all topics are paused because the metadata may have been restored from a \
+             backup. The disks fill up meanwhile. Check the retention and the cleanup.policy of each topic, and then \
+             resume with: {RESUME_COMMAND}"
+        ),
+        (true, false) => tracing::info!(
+            target: "kafka.log.LogManager",
+            "The cluster's pause of retention and compaction has ended"
+        ),
+        _ => {}
+    }
+}
+
+/// Topics from which this broker removes no record until their settings change.
 #[derive(Debug)]
 pub(crate) struct Paused(Topics);
 
@@ -76,8 +100,11 @@ impl Paused {
                          remote.storage.enable=true again"
                     );
                 }
-                paused.insert(topic, changed);
-                is_more = true;
+                // The cluster's pause covers the topic, and one command must end it.
+                if !image.is_retention_paused() {
+                    paused.insert(topic, changed);
+                    is_more = true;
+                }
             }
         }
 
@@ -96,17 +123,13 @@ impl Paused {
                 file.display()
             );
         }
+        log_pause(&MetadataImage::empty(), image);
         Ok(Self(paused))
     }
 
-    /// Makes `config` keep every record if the topic is paused.
-    pub(crate) fn apply(&self, image: &MetadataImage, topic: &str, config: &mut LogConfig) {
-        if self.0.get(topic).is_some_and(|changed| has_any(image, topic, changed)) {
-            (config.retention_ms, config.retention_bytes) = (-1, -1);
-            // The cleaner takes the highest value for no lag at all.
-            (config.min_compaction_lag_ms, config.max_compaction_lag_ms) = (i64::MAX / 2, i64::MAX);
-            config.delete_retention_ms = i64::MAX / 2;
-        }
+    /// Whether this broker or the whole cluster has paused the topic.
+    pub(crate) fn covers(&self, image: &MetadataImage, topic: &str) -> bool {
+        image.is_retention_paused() || self.0.get(topic).is_some_and(|changed| has_any(image, topic, changed))
     }
 }
 
@@ -134,7 +157,10 @@ fn has_any(image: &MetadataImage, topic: &str, changed: &str) -> bool {
 
 fn parse(settings: &str) -> (&str, BTreeMap<&str, &str>) {
     let mut words = settings.split(' ');
-    (words.next().unwrap_or_default(), words.filter_map(|pair| pair.split_once('=')).collect())
+    let id = words.next().unwrap_or_default();
+    // The cluster's pause is no setting of a topic: its end must not begin another pause.
+    let pairs = words.filter_map(|pair| pair.split_once('=')).filter(|(key, _)| !key.ends_with(RETENTION_PAUSED));
+    (id, pairs.collect())
 }
 
 /// The id of a topic, and what the metadata says about the removal of its records. Each key names whose setting it is.
@@ -187,6 +213,7 @@ mod tests {
     fn only_the_settings_that_differ_end_the_pause() {
         let changed = changes("id a=1 b=1 gone=1", "id a=1 b=2 new=2");
         assert_eq!(changed.as_deref(), Some("id b=2 gone= new=2"));
+        assert_eq!(changes("id a=1 default:log.retention.paused=true", "id a=1"), None);
         assert_eq!((changes("id a=1", "id a=1"), changes("id a=1", "other a=2")), (None, None));
 
         let id = kafka_uuid::encode(Uuid::from_u128(7));
@@ -200,11 +227,7 @@ mod tests {
     fn a_topic_with_other_retention_is_paused_over_restarts_until_that_is_changed() {
         let (disk, dir) = (SimDisk::new(0), Path::new("/"));
         let start = |retention_ms| Paused::open(&disk, dir, &image(retention_ms)).unwrap();
-        let is_paused = |paused: &Paused, topic, retention_ms| {
-            let mut config = LogConfig::default();
-            paused.apply(&image(retention_ms), topic, &mut config);
-            config != LogConfig::default()
-        };
+        let is_paused = |paused: &Paused, topic, retention_ms| paused.covers(&image(retention_ms), topic);
         note(&disk, dir, &image("-1")).unwrap();
         note(&disk, dir, &image("1000")).unwrap();
 

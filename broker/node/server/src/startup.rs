@@ -67,6 +67,7 @@ use crate::logging::lifecycle;
 use crate::metrics::Counters;
 use crate::node::Node;
 use crate::quotas::{ClientQuotas, rate::Windows};
+pub use crate::replaced_metadata::RESUME_COMMAND;
 use crate::replaced_metadata::{self, Paused};
 use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};

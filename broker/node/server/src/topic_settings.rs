@@ -17,7 +17,7 @@ pub(crate) struct LiveTopicSettings(pub(crate) Arc<LiveConfig>, pub(crate) Pause
 impl TopicSettings for LiveTopicSettings {
     fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig> {
         let mut config = milena_config::log_config(image.configs.topic(topic), &self.0.settings().log);
-        self.1.apply(image, topic, &mut config);
+        config.is_retention_paused = self.1.covers(image, topic);
         Arc::new(config)
     }
 

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, error::Error, os::unix::fs::MetadataExt as _, p
 
 use clap::Args;
 use milena_controller::METADATA_DIRECTORY;
-use milena_metadata::recovery::{Name, Recovered, recover};
-use milena_server::startup::StoppedNode;
+use milena_metadata::recovery::{Name, Origin, Recovered, recover};
+use milena_server::startup::{RESUME_COMMAND, StoppedNode};
 use milena_storage::{OsDisk, env::Env};
 
 use super::{load_file, random_uuid, say};
@@ -21,6 +21,10 @@ pub(in crate::cli) struct Arguments {
     /// Do not create a quorum: quarantine this node's metadata log, and fetch the metadata from the running controllers.
     #[arg(long)]
     join: bool,
+    /// This node's metadata log is its own, and not from a backup or a snapshot. Without this option, the new quorum
+    /// pauses retention and compaction.
+    #[arg(long, conflicts_with = "join")]
+    current_metadata: bool,
     /// Make the changes. Without this option the command only prints what it would do.
     #[arg(long)]
     yes: bool,
@@ -104,9 +108,19 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
         .into());
     }
 
-    let recovered = recover(recovery.image(), &gone, random_uuid());
+    let origin = if arguments.current_metadata { Origin::Current } else { Origin::Backup };
+    let recovered = recover(recovery.image(), &gone, random_uuid(), origin);
     say(&describe(id, &gone, recovery.image().offset, &recovered).join("\n"));
+    if recovered.image.is_retention_paused() {
+        say(&format!(
+            "Retention and compaction will be paused on all brokers, because metadata from a backup may have outdated \
+             topic settings. Check the settings when the cluster runs, and then resume with:\n  {RESUME_COMMAND}"
+        ));
+    }
     if !arguments.yes {
+        if !recovery.image().is_retention_paused() && origin == Origin::Backup {
+            say("If this metadata log is not from a backup or a snapshot, add --current-metadata to pause nothing.");
+        }
         say("Nothing was changed. If the disk of another controller can be restored, try that first: once a majority \
             of the voters is running again, nothing is lost.");
         say("To confirm that the other controllers are permanently lost, add --yes.");

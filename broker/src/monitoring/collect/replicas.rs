@@ -151,6 +151,8 @@ pub(super) fn write_log_dirs(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampl
     for (log_dir, directory) in directories.iter().enumerate() {
         out.put(&table::ASIDE, &[&path(log_dir)], directory.aside().1);
     }
+    let paused = node.replicas.all().into_iter().filter(|partition| partition.config().is_retention_paused);
+    out.put(&table::RETENTION_PAUSED, &[], paused.count());
     for (log_dir, directory) in directories.iter().enumerate() {
         let all = directory.committer.durations.total();
         out.put(&table::SYNC_DURATION, &[&path(log_dir)], Value::Durations(&all, &all));

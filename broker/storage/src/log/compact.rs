@@ -79,6 +79,7 @@ impl Log {
         let is_current = !self.is_offline
             && cleaned.truncations == self.truncations
             && self.config.cleanup_policy.compact
+            && !self.config.is_retention_paused
             && !cleaned.replaced.is_empty();
         let Some(first) = self.position_of(&cleaned.replaced).filter(|_| is_current) else {
             // What stays is removed by the next cleaning or at the next start.

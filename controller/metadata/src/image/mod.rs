@@ -17,6 +17,7 @@ mod credentials;
 mod delta;
 mod features;
 mod mirrors;
+mod retention;
 mod tiers;
 mod topics;
 
@@ -35,6 +36,8 @@ pub use features::{
     STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
 pub use mirrors::MirrorsImage;
+pub use retention::RETENTION_PAUSED;
+pub(crate) use retention::pause_retention;
 pub use tiers::{REMOTE_STORAGE_ENABLE, REMOVAL_PAUSED, TiersImage};
 pub(crate) use tiers::{is_true, name_store, pause_removal};
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};

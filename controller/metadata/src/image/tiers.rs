@@ -98,7 +98,7 @@ pub(crate) fn name_store(id: Uuid) -> Record {
     default_of_brokers(STORE_ID, &kafka_uuid::encode(id))
 }
 
-fn default_of_brokers(name: &str, value: &str) -> Record {
+pub(super) fn default_of_brokers(name: &str, value: &str) -> Record {
     Record::Config(ConfigRecord {
         resource_type: ConfigResourceType::Broker.id(),
         resource_name: "".into(),

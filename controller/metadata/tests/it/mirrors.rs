@@ -13,7 +13,7 @@ use milena_metadata::mirror::{
     PartitionReport, Reached, Rule, SourceTopic,
 };
 use milena_metadata::record::{ClusterRecord, decode_all, encode_all};
-use milena_metadata::recovery::recover;
+use milena_metadata::recovery::{Origin, recover};
 use milena_metadata::{MetadataImage, Operation, Record, Response};
 use uuid::Uuid;
 
@@ -427,7 +427,7 @@ fn a_report_of_format_4_has_no_details() {
 fn recovered_metadata_copies_nothing_until_the_operator_decides() {
     for present in [Mirroring, Paused, Stopping, Ending, Forced, Stopped] {
         let mut cluster = in_state(present);
-        cluster.image = recover(&cluster.image, &BTreeSet::new(), Uuid::max()).image;
+        cluster.image = recover(&cluster.image, &BTreeSet::new(), Uuid::max(), Origin::Current).image;
         assert_eq!(state(&cluster), if matches!(present, Paused | Stopped) { present } else { Failed });
     }
 }

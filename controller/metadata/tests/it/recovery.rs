@@ -1,6 +1,6 @@
 //! The metadata of a quorum that a survivor begins.
 
-use milena_metadata::recovery::{EPOCH_LEAP, recover};
+use milena_metadata::recovery::{EPOCH_LEAP, Origin, recover};
 use uuid::Uuid;
 
 use crate::support::Cluster;
@@ -14,7 +14,7 @@ fn partitions_keep_their_surviving_replicas_and_all_epochs_leap() {
     cluster.stop_broker(4);
     let before = cluster.image.clone();
 
-    let recovered = recover(&before, &[2, 3].into(), Uuid::from_u128(7));
+    let recovered = recover(&before, &[2, 3].into(), Uuid::from_u128(7), Origin::Current);
     let named = |topic: &str, index| vec![(topic.into(), index)];
     assert_eq!([recovered.in_sync, recovered.behind, recovered.lost], [named("t", 0), named("t", 1), named("u", 0)]);
     cluster.image = recovered.image;

@@ -2,7 +2,7 @@
 
 use milena_metadata::decide::{ChangeTier, TierChange};
 use milena_metadata::record::{ConfigRecord, ManifestSummary, RemoveTopicRecord, Tier, TierRecord};
-use milena_metadata::recovery::recover;
+use milena_metadata::recovery::{Origin, recover};
 use milena_metadata::{ConfigResourceType, MetadataImage, Operation, Record};
 use uuid::Uuid;
 
@@ -140,7 +140,7 @@ fn a_deleted_topic_is_remembered_until_its_objects_are_gone() {
 
 #[test]
 fn recovered_or_outdated_metadata_pauses_the_removal_of_objects() {
-    let recovered = |cluster: &Cluster| recover(&cluster.image, &[2].into(), Uuid::from_u128(7)).image;
+    let recovered = |cluster: &Cluster| recover(&cluster.image, &[2].into(), Uuid::from_u128(7), Origin::Current).image;
     let mut cluster = tiered();
     assert!(recovered(&cluster).is_removal_paused() && !recovered(&with_store()).is_removal_paused());
 

@@ -38,6 +38,7 @@ pub(super) async fn examine(
     report.add("refusals", judge_refusals(&brokers), gaps.clone());
     report.add("aside", judge_aside(&brokers), gaps.clone());
     let mut health = judge_health(layout, &brokers, &kafka);
+    health.extend(judge_retention(&brokers));
     health.extend(joined::judge(&brokers, &kafka));
     health.extend(dead_letters::judge(&brokers, unfit));
     health.extend(schemas::judge(&brokers));
@@ -68,17 +69,16 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> 
             );
         }
         for (topic, index) in &activity.without_log_dir {
-            let options = format!("--election-type unclean --topic {} --partition {index}", word(topic));
+            let options = format!("--topic {} --partition {index}", word(topic));
             let evidence = format!("broker {id} cannot find the log dir of {topic}-{index}");
-            seen.add(&kinds::LOG_DIR_MISSING, evidence, [tool("leader-election", options)]);
+            seen.add(&kinds::LOG_DIR_MISSING, evidence, [tool("recover-partitions", options)]);
         }
         for (topic, index, awaited) in &activity.waiting {
             if brokers.iter().flat_map(|it| &it.1.without_log_dir).any(|it| (&it.0, &it.1) == (topic, index)) {
                 continue;
             }
             let evidence = format!("the leader election of {topic}-{index} waits for broker {}", list(awaited));
-            let command = tool("leader-election", "--election-type unclean --all-topic-partitions");
-            seen.add(&kinds::ELECTION_WAITING, evidence, [command]);
+            seen.add(&kinds::ELECTION_WAITING, evidence, [tool("recover-partitions", "")]);
         }
         for listener in &activity.default_passwords {
             seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);
@@ -89,6 +89,24 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> 
         };
         for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| answers(leader)) {
             seen.add(&kinds::LEADER_UNREACHABLE, format!("broker {id} cannot fetch from broker {leader}: {error}"), []);
+        }
+    }
+    seen.findings()
+}
+
+fn judge_retention(brokers: &[(i32, Activity)]) -> Vec<Finding> {
+    let mut seen = Observations::default();
+    for (id, activity) in brokers {
+        if activity.is_retention_paused {
+            let options = "--alter --entity-type brokers --entity-default --delete-config log.retention.paused";
+            seen.add(
+                &kinds::RETENTION_PAUSED,
+                format!("broker {id} has paused all topics"),
+                [tool("configs", options)],
+            );
+        } else if !activity.paused_topics.is_empty() {
+            let evidence = format!("broker {id} has paused {}", list(&activity.paused_topics));
+            seen.add(&kinds::TOPIC_RETENTION_PAUSED, evidence, []);
         }
     }
     seen.findings()

@@ -271,7 +271,7 @@ impl Shared {
             if self.node.image().features.replicas_report_compaction() {
                 log = log.cleaned_everywhere_below(partition.published().cleaned_everywhere);
             }
-            if !log.config().cleanup_policy.compact {
+            if !log.config().cleanup_policy.compact || log.config().is_retention_paused {
                 continue;
             }
             let dirtiness = match log.dirtiness(partition.last_stable_offset(), now) {

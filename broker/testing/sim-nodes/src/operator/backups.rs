@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use milena_metadata::recovery::recover;
+use milena_metadata::ConfigResourceType;
+use milena_metadata::image::RETENTION_PAUSED;
+use milena_metadata::recovery::{Origin, recover};
 use milena_storage::disk::SimDisk;
 use rand::seq::IndexedRandom;
 use tokio::time::sleep;
@@ -13,6 +15,7 @@ use uuid::Uuid;
 use super::Operator;
 use crate::checks::stored::{self, forgiving};
 use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::configs::alter_resource;
 use crate::files::METADATA_LOG;
 use crate::history::Batch;
 use crate::volume::Volume;
@@ -125,6 +128,15 @@ impl Operator {
         self.cluster.history.lock().is_restoring = false;
         stored::check(&self.cluster);
         self.allow_removal().await;
+        self.resume_retention().await;
+    }
+
+    async fn resume_retention(&mut self) {
+        while self.cluster.image().is_none_or(|image| image.is_retention_paused()) {
+            let broker = rand::random_range(1..=self.cluster.world.brokers);
+            alter_resource(&mut self.client, broker, (ConfigResourceType::Broker, ""), &[RETENTION_PAUSED], None).await;
+            sleep(LOOK_AGAIN).await;
+        }
     }
 
     fn has_tier(&self) -> bool {
@@ -139,7 +151,7 @@ impl Operator {
         }
         let node = self.cluster.machines[founder as usize - 1].open_stopped().await;
         let log = node.metadata_log().expect("the backup has a metadata log");
-        let recovered = recover(log.image(), &BTreeSet::new(), Uuid::from_bytes(rand::random()));
+        let recovered = recover(log.image(), &BTreeSet::new(), Uuid::from_bytes(rand::random()), Origin::Backup);
         node.found(log, &recovered.image).expect("the disk works");
     }
 

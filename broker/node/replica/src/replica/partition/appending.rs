@@ -140,10 +140,16 @@ impl Partition {
 
     pub(super) fn note_full(&self, error: &DiskError) {
         if self.directory().health.note_full() {
+            let pause = if self.config().is_retention_paused {
+                ". Retention is paused after a restore of the metadata, so it frees no space. Run \"milena doctor\" to \
+                 see how to resume it"
+            } else {
+                ""
+            };
             tracing::error!(
                 target: "kafka.log.LogManager",
                 "No disk space left for {}. Produce requests are rejected until space is freed; other requests are \
-                 still served. Cause: {error}",
+                 still served. Cause: {error}{pause}",
                 self.topic_partition
             );
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use milena_integrity::Integrity;
 use milena_metadata::PartitionRegistration;
+use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::integrity::common;
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::{Log, LogConfig, MirrorPhase, Reason, StorageError};
@@ -146,18 +147,27 @@ impl Partition {
         self.host.newest_image().topics.partition_by_id(self.topic_id, self.topic_partition.partition).cloned()
     }
 
-    /// Raises the log start to the leader's. Records that the leader has lost, and not deleted, are quarantined.
+    /// Whether the leader's log start may come from a retention that is paused here. The leader may not know of the pause.
+    fn doubts_leaders_start(&self, log: &Log) -> bool {
+        // The share coordinator deletes its superseded records all the time.
+        log.config().is_retention_paused && &*self.topic_partition.topic != SHARE_GROUPS_TOPIC
+    }
+
+    /// Raises the log start to the leader's. Records that the leader has lost, and not deleted, are quarantined. While retention is
+    /// paused, all records below that offset are.
     pub(super) fn follow_log_start(&self, log: &mut Log, offset: Offset) -> Result<(), StorageError> {
         let below = log.log_start_offset()..offset;
         let lost = self.registration().map_or(0..0, |it| common(&it.integrity.lost, &below));
-        if !lost.is_empty() {
-            log.start_keeping(lost.end, self.host.now(), Reason::Replication)?;
-            self.note_quarantined(lost);
+        let kept = if self.doubts_leaders_start(log) { below } else { lost };
+        if !kept.is_empty() {
+            log.start_keeping(kept.end, self.host.now(), Reason::Replication)?;
+            self.note_quarantined(kept);
         }
         log.increment_log_start_offset(offset, Reason::Replication)
     }
 
-    /// Removes all records; the log starts and ends at `offset` from now on. They are quarantined if the leader may have lost some.
+    /// Removes all records; the log starts and ends at `offset` from now on. They are quarantined if the leader may have lost some,
+    /// or while retention is paused.
     pub(super) fn start_at(
         &self,
         log: &mut Log,
@@ -169,7 +179,8 @@ impl Partition {
         let may_be_last_copy = |it: Arc<PartitionRegistration>| {
             it.integrity.incomplete.contains(&it.leader) || !common(&it.integrity.lost, &own).is_empty()
         };
-        if !own.is_empty() && self.registration().is_some_and(may_be_last_copy) {
+        let is_kept = self.doubts_leaders_start(log) || self.registration().is_some_and(may_be_last_copy);
+        if !own.is_empty() && is_kept {
             self.truncate_keeping(log, own.start, now, &write_checkpoints)?;
         }
         let from = offset.min(log.log_start_offset());

@@ -10,7 +10,9 @@
 //! | SchemaLog | CLUSTER_ACTION | JSON and a batch (`schemas/api.rs`) | JSON and batches |
 //! | ReplicaCheck | CLUSTER_ACTION | JSON (`milena_replica::scrubbing`) | JSON and batches |
 //! | VerifyPartition | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_metrics::verification`) | JSON, or a message after an error |
+//! | RecoverPartitions | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_integrity::recovery::api`) | JSON, or a message after an error |
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -20,10 +22,11 @@ use milena_metrics::activity::{self, Activity, Aside, BlockedLetters, Connection
 use milena_metrics::verification::{self, Scrubbing};
 use milena_replica::brokers::{HIGH_WATERMARKS, REPLICA_CHECK, SCHEMA_LOG};
 use milena_replica::metrics::traffic::Counted;
+use milena_replica::scrubbing::recovery_api;
 use uuid::Uuid;
 
 use super::permission::{OnCluster, OnGroup, OnTopic, OnTransactionalId};
-use super::{cluster_mirrors, throttling};
+use super::{cluster_mirrors, recover_partitions, throttling};
 use crate::handlers::context::Context;
 use crate::handlers::{Reply, encode_with};
 
@@ -42,6 +45,7 @@ pub(crate) fn name(key: i16) -> Option<&'static str> {
         SCHEMA_LOG => Some("SchemaLog"),
         REPLICA_CHECK => Some("ReplicaCheck"),
         verification::KEY => Some("VerifyPartition"),
+        recovery_api::KEY => Some("RecoverPartitions"),
         _ => None,
     }
 }
@@ -58,6 +62,10 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
             SCHEMA_LOG => with_code(Box::pin(schema_log(context, body)).await),
             REPLICA_CHECK => with_code(Box::pin(replica_check(context, body)).await),
             verification::KEY => match Box::pin(verify_partition(context, body)).await {
+                Ok(json) => (0, json),
+                Err((error, message)) => (error.code(), message.into_bytes()),
+            },
+            recovery_api::KEY => match Box::pin(recover_partitions::handle(context, body)).await {
                 Ok(json) => (0, json),
                 Err((error, message)) => (error.code(), message.into_bytes()),
             },
@@ -187,6 +195,8 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),
         without_log_dir: without_log_dir(context),
         waiting: waiting(context),
+        is_retention_paused: node.image().is_retention_paused(),
+        paused_topics: paused_topics(context),
         refuses_reads: node.successors.refuses_reads(),
         unreachable_leaders: node.brokers.unreachable_leaders.lock().clone(),
         default_passwords: if is_admin { node.sasl.with_default_password(&node.image()) } else { Vec::new() },
@@ -209,6 +219,13 @@ fn waiting(context: &Context<'_>) -> Vec<(String, i32, Vec<i32>)> {
         is_named.then(|| (topic.to_string(), *index, awaited))
     });
     waiting.take(PARTITIONS_MAX).collect()
+}
+
+fn paused_topics(context: &Context<'_>) -> Vec<String> {
+    let paused = context.node.replicas.all().into_iter().filter(|it| it.config().is_retention_paused);
+    let topics: BTreeSet<String> = paused.map(|it| it.topic_partition.topic.to_string()).collect();
+    let visible = topics.into_iter().filter(|topic| OnTopic::listed(Describe).allows(context, topic));
+    visible.take(PARTITIONS_MAX).collect()
 }
 
 fn without_log_dir(context: &Context<'_>) -> Vec<(String, i32)> {

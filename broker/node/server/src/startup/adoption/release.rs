@@ -194,7 +194,7 @@ fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Find
             remote.log.storage.system.enable from Kafka's configuration file";
         findings.warnings.push(warning.to_owned());
     }
-    if replaced_metadata::protects_records(&*dirs.disk, &config.metadata_log_dir) {
+    if image.is_retention_paused() || replaced_metadata::protects_records(&*dirs.disk, &config.metadata_log_dir) {
         findings.refusals.push(Refusal::new(
             "This node's metadata was replaced by a recovery or a restore, and the retention settings in the new \
              metadata may remove records that you need",
