@@ -15,7 +15,7 @@ use crate::UNASSIGNED_DIRECTORY;
 use crate::image::{FeaturesImage, PartitionRegistration};
 use crate::integrity::PartitionIntegrity;
 use crate::reassignment::{Reassignment, without};
-use crate::record::{LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord};
+use crate::record::{LEADER_RECOVERING, NO_LEADER, PartitionChangeRecord};
 
 /// The kind of a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,10 +33,10 @@ pub enum Election {
 pub struct Fallback {
     /// Leads in any election, if the ISR and the ELR are empty.
     pub best: Option<i32>,
-    /// The replicas with whose logs `best` and `witnessed` were not compared.
-    pub unreported: Vec<i32>,
     /// Leads in any election, even if an absent replica is still in sync or eligible.
     pub witnessed: Option<i32>,
+    /// The absent replicas that may have a better log than `best` and `witnessed`.
+    pub passed_over: Vec<i32>,
     /// Leads in an unclean election. Without it the first acceptable replica does, a complete one if possible.
     pub unclean: Option<i32>,
 }
@@ -89,9 +89,14 @@ impl std::fmt::Debug for PartitionChange<'_> {
     }
 }
 
-struct Elected {
-    leader: i32,
-    unclean: bool,
+/// The outcome of an election.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Elected {
+    /// An in-sync or eligible replica, which has all committed records.
+    Clean(i32),
+    /// Another replica, which may lack some.
+    Unclean(i32),
+    Nobody,
 }
 
 impl<'a> PartitionChange<'a> {
@@ -128,95 +133,127 @@ impl<'a> PartitionChange<'a> {
     ///
     /// A change that breaks an invariant is logged as an ERROR, and is not made.
     pub fn build(mut self) -> Option<PartitionChangeRecord> {
-        // A reassignment does not remove the last complete replica. The others are repaired from it first.
-        let has_complete =
-            |isr: &[i32]| self.integrity.as_ref().is_none_or(|it| !without(isr, &it.incomplete).is_empty());
-        let completed = self.target.completed(&self.target_isr);
-        if let Some((replicas, isr)) = completed.filter(|(_, isr)| has_complete(isr) || !has_complete(&self.target_isr))
-        {
-            self.target = Reassignment { replicas, adding: Vec::new(), removing: Vec::new() };
-            self.target_isr = isr;
-        }
-
         let partition = self.partition;
-        let mut record = PartitionChangeRecord::new(self.topic_id, self.partition_id);
-        let mut target_isr = self.target_isr.clone();
-        let mut target_elr = self.target_elr();
+        let unchanged = PartitionChangeRecord::new(self.topic_id, self.partition_id);
+        let mut record = unchanged.clone();
 
-        let elected = self.elect(&target_isr, &target_elr);
-        if elected.leader != partition.leader {
-            record.leader = elected.leader;
-            if elected.unclean {
-                record.isr = Some(vec![elected.leader]);
-                let passed_over = self.passed_over_by(elected.leader);
-                record.is_partial_election = self.elects_by_witnesses && !passed_over.is_empty();
-                self.integrity.iter_mut().for_each(|it| it.pass_over(&passed_over));
-                if partition.leader_recovery_state != LEADER_RECOVERING {
-                    record.leader_recovery_state = LEADER_RECOVERING;
-                }
-                if !(self.is_acceptable_leader)(elected.leader) {
-                    record.directories = Some(self.directories_without(elected.leader));
-                }
-            } else if target_elr.contains(&elected.leader) {
-                target_isr = vec![elected.leader];
-                // With `min.insync.replicas=1` the leader commits without the others.
-                target_elr.retain(|replica| *replica != elected.leader && self.keeps_eligible(&target_isr));
-            } else if self.elects_by_witnesses && !self.elr_enabled && !partition.has_leader() {
-                // The ISR has kept all members that were fenced together.
-                target_isr.retain(|replica| (self.is_acceptable_leader)(*replica));
-            }
+        self.complete_reassignment();
+        let elected = self.elect();
+        let (isr, elr) = self.isr_and_elr_after(elected);
+        match elected {
+            Elected::Unclean(leader) if leader != partition.leader => self.record_unclean_leader(&mut record, leader),
+            Elected::Clean(leader) if leader != partition.leader => record.leader = leader,
+            Elected::Nobody if partition.has_leader() => record.leader = NO_LEADER,
+            _ if self.needs_new_epoch() => record.leader = partition.leader,
+            _ => {}
         }
+        let is_unclean = record.isr.is_some();
 
-        let has_loss = self.integrity.as_ref().is_some_and(|it| it.lost != partition.integrity.lost);
+        if !is_unclean && isr != partition.isr && (!isr.is_empty() || self.empties_isr()) {
+            record.isr = Some(isr);
+        }
+        if elr != partition.elr {
+            record.eligible_leader_replicas = Some(elr);
+        }
         record.integrity = self.integrity.clone().filter(|it| *it != partition.integrity);
-
-        // Naming the same leader again raises the leader epoch. That fences the fetches of a removed replica, and of one that does
-        // not know the loss yet.
-        if record.leader == NO_LEADER_CHANGE
-            && partition.has_leader()
-            && (has_loss || partition.replicas.iter().any(|replica| !self.target.replicas.contains(replica)))
-        {
-            record.leader = partition.leader;
-        }
-
-        let unclean = record.isr.is_some();
-        if unclean || !self.elr_enabled {
-            target_elr.clear();
-        }
-        if target_elr != partition.elr {
-            record.eligible_leader_replicas = Some(target_elr);
-        }
-        if !unclean && (!target_isr.is_empty() || self.empties_isr()) && target_isr != partition.isr {
-            record.isr = Some(target_isr);
-        }
         self.target.set_changes(partition, &mut record);
         if self.target_leader_recovery_state != partition.leader_recovery_state {
             record.leader_recovery_state = self.target_leader_recovery_state;
         }
 
         // An earlier release may have left an outdated list. Correcting it alone would make a failed election look successful.
-        let unchanged = PartitionChangeRecord::new(self.topic_id, self.partition_id);
         if record != unchanged || self.replica_with_loss.is_some() {
-            let last_known = self.last_known(&partition.merge(&record), unclean);
-            record.last_known_elr = (last_known != partition.last_known_elr).then_some(last_known);
+            let last_known = self.last_known(&partition.merge(&record), is_unclean);
+            if last_known != partition.last_known_elr {
+                record.last_known_elr = Some(last_known);
+            }
         }
         if record == unchanged {
             return None;
         }
 
         if let Err(broken) = self.check(&partition.merge(&record)) {
-            let (index, topic_id) = (self.partition_id, kafka_uuid::encode(self.topic_id));
+            let index = self.partition_id;
+            let topic_id = kafka_uuid::encode(self.topic_id);
             tracing::error!("Partition {index} of the topic with id {topic_id} is left unchanged: {broken}");
             return None;
         }
         Some(record)
     }
 
+    /// Ends a reassignment whose new replicas are in sync.
+    fn complete_reassignment(&mut self) {
+        let Some((replicas, isr)) = self.target.completed(&self.target_isr) else { return };
+
+        // A reassignment does not remove the last complete replica. The others are repaired from it first.
+        let has_complete = |isr: &[i32]| isr.iter().any(|replica| self.is_complete(*replica));
+        if has_complete(&self.target_isr) && !has_complete(&isr) {
+            return;
+        }
+
+        self.target = Reassignment { replicas, adding: Vec::new(), removing: Vec::new() };
+        self.target_isr = isr;
+    }
+
+    /// Whether the metadata knows of no defect in this replica's log.
+    fn is_complete(&self, replica: i32) -> bool {
+        self.integrity.as_ref().is_none_or(|it| !it.incomplete.contains(&replica))
+    }
+
+    /// Whether the leader is named again, which raises the leader epoch. That fences the fetches of a removed replica, and of one
+    /// that does not know of a new loss yet.
+    fn needs_new_epoch(&self) -> bool {
+        let partition = self.partition;
+        let has_loss = self.integrity.as_ref().is_some_and(|it| it.lost != partition.integrity.lost);
+        let removes_replica = partition.replicas.iter().any(|replica| !self.target.replicas.contains(replica));
+        partition.has_leader() && (has_loss || removes_replica)
+    }
+
+    /// The ISR and the ELR that result from an election.
+    fn isr_and_elr_after(&self, elected: Elected) -> (Vec<i32>, Vec<i32>) {
+        let mut isr = self.target_isr.clone();
+        let mut elr = self.target_elr();
+        match elected {
+            Elected::Clean(leader) | Elected::Unclean(leader) if leader == self.partition.leader => {}
+            Elected::Unclean(leader) => return (vec![leader], Vec::new()),
+            Elected::Clean(leader) if elr.contains(&leader) => {
+                isr = vec![leader];
+                // With `min.insync.replicas=1` the leader commits without the others.
+                elr.retain(|replica| *replica != leader && self.keeps_eligible(&isr));
+            }
+            // The ISR has kept all members that were fenced together.
+            Elected::Clean(_) if self.elects_by_witnesses && !self.elr_enabled && !self.partition.has_leader() => {
+                isr.retain(|replica| (self.is_acceptable_leader)(*replica));
+            }
+            Elected::Clean(_) | Elected::Nobody => {}
+        }
+        (isr, elr)
+    }
+
+    fn record_unclean_leader(&mut self, record: &mut PartitionChangeRecord, leader: i32) {
+        record.leader = leader;
+        record.isr = Some(vec![leader]);
+        if self.partition.leader_recovery_state != LEADER_RECOVERING {
+            record.leader_recovery_state = LEADER_RECOVERING;
+        }
+
+        let passed_over = self.passed_over_by(leader);
+        record.is_partial_election = self.elects_by_witnesses && !passed_over.is_empty();
+        if let Some(integrity) = &mut self.integrity {
+            integrity.pass_over(&passed_over);
+        }
+
+        // Only a replica without a log is elected although it has no directory.
+        if !(self.is_acceptable_leader)(leader) {
+            record.directories = Some(self.directories_without(leader));
+        }
+    }
+
     /// The replicas that may have committed records which `leader` lacks after its unclean election.
     fn passed_over_by(&self, leader: i32) -> Vec<i32> {
-        let Fallback { best, witnessed, unreported, .. } = &self.fallback;
+        let Fallback { best, witnessed, passed_over, .. } = &self.fallback;
         let is_best_reported = [*best, *witnessed].contains(&Some(leader));
-        without(if is_best_reported { unreported } else { &self.partition.replicas }, &[leader])
+        without(if is_best_reported { passed_over } else { &self.partition.replicas }, &[leader])
     }
 
     /// Checks the state `after` this change. The state before may come from Kafka, so nothing is assumed about it.
@@ -281,36 +318,49 @@ impl<'a> PartitionChange<'a> {
         elr
     }
 
-    fn elect(&self, target_isr: &[i32], target_elr: &[i32]) -> Elected {
-        let acceptable = |replica: i32| (self.is_acceptable_leader)(replica);
-        let candidates = if target_isr.is_empty() { target_elr } else { target_isr };
-        let lost_nothing = |replica: i32| candidates.contains(&replica) && acceptable(replica);
-        let clean = |leader| Elected { leader, unclean: false };
-        let replicas = &self.target.replicas;
-
-        // A complete replica comes first. If there is none, the present leader stays.
-        let is_complete = |replica: &i32| self.integrity.as_ref().is_none_or(|it| !it.incomplete.contains(replica));
-        let preferred = replicas.first().filter(|_| self.election == Election::Preferred);
-        let in_order = || [&self.partition.leader].into_iter().chain(replicas);
-        let complete = preferred.into_iter().chain(in_order()).filter(|replica| is_complete(replica));
-        if let Some(replica) = complete.chain(in_order()).find(|replica| lost_nothing(**replica)) {
-            return clean(*replica);
+    fn elect(&self) -> Elected {
+        let elr = self.target_elr();
+        let electable = if self.target_isr.is_empty() { &elr } else { &self.target_isr };
+        if let Some(leader) = self.choose_among(electable) {
+            return Elected::Clean(leader);
         }
 
         // No in-sync or eligible replica can lead, so any other leader may lack records.
         // The fallback was chosen before this change, which may complete a reassignment.
-        let Fallback { best, witnessed, unclean, .. } = self.fallback;
-        let [best, witnessed, unclean] = [best, witnessed, unclean].map(|it| it.filter(|id| replicas.contains(id)));
-        if let Some(leader) = best.filter(|_| self.empties_isr() && target_elr.is_empty()).or(witnessed) {
-            return Elected { leader, unclean: true };
-        }
-        let first = || replicas.iter().copied().filter(|id| acceptable(*id)).min_by_key(|id| !is_complete(id));
-        if self.election == Election::Unclean
-            && let Some(leader) = unclean.or_else(first)
+        let replicas = &self.target.replicas;
+        let assigned = |choice: Option<i32>| choice.filter(|id| replicas.contains(id));
+        if self.empties_isr()
+            && elr.is_empty()
+            && let Some(leader) = assigned(self.fallback.best)
         {
-            return Elected { leader, unclean: true };
+            return Elected::Unclean(leader);
         }
-        clean(NO_LEADER)
+        if let Some(leader) = assigned(self.fallback.witnessed) {
+            return Elected::Unclean(leader);
+        }
+        if self.election != Election::Unclean {
+            return Elected::Nobody;
+        }
+
+        let acceptable = replicas.iter().copied().filter(|id| (self.is_acceptable_leader)(*id));
+        let first = acceptable.min_by_key(|id| !self.is_complete(*id));
+        assigned(self.fallback.unclean).or(first).map_or(Elected::Nobody, Elected::Unclean)
+    }
+
+    /// The replica of `electable` that leads. A complete replica comes first. If there is none, the present leader stays.
+    fn choose_among(&self, electable: &[i32]) -> Option<i32> {
+        let may_lead = |replica: &i32| electable.contains(replica) && (self.is_acceptable_leader)(*replica);
+        if self.election == Election::Preferred
+            && let Some(preferred) = self.target.replicas.first()
+            && may_lead(preferred)
+            && self.is_complete(*preferred)
+        {
+            return Some(*preferred);
+        }
+
+        // `min_by_key` returns the first of equal replicas.
+        let in_order = [self.partition.leader].into_iter().chain(self.target.replicas.iter().copied());
+        in_order.filter(may_lead).min_by_key(|replica| !self.is_complete(*replica))
     }
 
     /// Whether no replica is in sync after the change. Without eligible leader replicas the last ones stay in the ISR, unless they
@@ -328,25 +378,45 @@ impl<'a> PartitionChange<'a> {
 
     /// The value of [`PartitionRegistration::last_known_elr`] for the state `after` this change.
     fn last_known(&self, after: &PartitionRegistration, is_unclean: bool) -> Vec<i32> {
-        let before = self.partition;
-        let leader = [after, before].into_iter().find(|state| state.has_leader()).map(|state| state.leader);
-        // Without eligible leader replicas, the ISR keeps its last member for as long as it can.
-        let last_in_sync = before.isr.first().copied().filter(|_| !self.elr_enabled);
-        let known = before.last_known_leader();
-        let earlier = if self.elects_by_witnesses { known.or(last_in_sync) } else { last_in_sync.or(known) };
-        let Some(first) = leader.or(earlier) else { return Vec::new() };
+        let Some(last_leader) = self.last_leader(after) else { return Vec::new() };
 
+        // The replicas that had all committed records still have them, as long as nothing is committed.
         let commits_nothing = self.keeps_eligible(&after.isr) || (self.elects_by_witnesses && !after.has_leader());
-        let has_all_committed = commits_nothing && !is_unclean;
-        let forgotten = self.replica_with_loss.filter(|_| after.has_leader());
-        let mut others = if self.remembers_replicas { after.replicas.clone() } else { Vec::new() };
-        others.retain(|id| {
-            let is_named = *id == first || after.isr.contains(id) || after.elr.contains(id);
-            let is_worth_remembering = has_all_committed || after.adding_replicas.contains(id);
-            before.counts_on(*id) && is_worth_remembering && !is_named && forgotten != Some(*id)
-        });
+        let remembers_all = commits_nothing && !is_unclean;
 
-        let is_first_known = after.has_leader() || (!self.elr_enabled && after.isr == [first]);
-        if others.is_empty() && is_first_known { Vec::new() } else { [vec![first], others].concat() }
+        let mut last_known = vec![last_leader];
+        for id in &after.replicas {
+            let is_named = *id == last_leader || after.is_electable(*id);
+            let copies_again = after.has_leader() && self.replica_with_loss == Some(*id);
+            let is_remembered = self.partition.counts_on(*id) && (remembers_all || after.adding_replicas.contains(id));
+            if self.remembers_replicas && is_remembered && !is_named && !copies_again {
+                last_known.push(*id);
+            }
+        }
+
+        let is_leader_known = after.has_leader() || (!self.elr_enabled && after.isr == [last_leader]);
+        if last_known.len() == 1 && is_leader_known {
+            return Vec::new();
+        }
+        last_known
+    }
+
+    /// The replica that leads `after` this change, or else the one that has led last.
+    fn last_leader(&self, after: &PartitionRegistration) -> Option<i32> {
+        let before = self.partition;
+        if after.has_leader() {
+            return Some(after.leader);
+        }
+        if before.has_leader() {
+            return Some(before.leader);
+        }
+
+        let known = before.last_known_leader();
+        if self.elr_enabled {
+            return known;
+        }
+        // Without eligible leader replicas, the ISR keeps its last member for as long as it can.
+        let last_in_sync = before.isr.first().copied();
+        if self.elects_by_witnesses { known.or(last_in_sync) } else { last_in_sync.or(known) }
     }
 }

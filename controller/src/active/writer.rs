@@ -419,6 +419,7 @@ impl Writer {
         let due = self.unregister_controllers(due, &controllers).await;
         if !are_small {
             self.log_reports.lock().observe(
+                &applied,
                 self.env.clock.monotonic(),
                 self.broker_session_timeout,
                 self.running_nodes(),

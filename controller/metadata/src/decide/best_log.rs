@@ -6,7 +6,8 @@
 //! so the partition waits for that replica too, and for missing log dirs.
 //!
 //! After a session, *witnesses* can end the wait for absent replicas. A witness had all committed records, and nothing is known against
-//! its log. `docs/replication.md` has the rules and their limits.
+//! its log. A replica is *absent* if its broker is dead or cannot read the log. An earlier report of an absent replica still counts as
+//! evidence about the other logs. `docs/replication.md` has the rules and their limits.
 
 use milena_protocol::{LeaderEpoch, Offset};
 use uuid::Uuid;
@@ -26,7 +27,7 @@ pub(super) struct Candidates<'a> {
     replicas: Vec<Candidate<'a>>,
     last_leader: Option<i32>,
     all_can_report: bool,
-    /// All replicas that run have reported, and the others have had a session to return.
+    /// No broker is still recovering its logs, and the absent replicas have had a session to return.
     is_settled: bool,
 }
 
@@ -35,6 +36,8 @@ struct Candidate<'a> {
     report: Option<&'a LogReport>,
     /// Its broker is neither fenced nor stopping.
     is_active: bool,
+    /// Its broker runs, and may soon be active.
+    is_starting: bool,
     is_directory_online: bool,
     /// It was in sync or eligible when the last record was committed.
     had_all_committed: bool,
@@ -49,6 +52,16 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     fn may_lead(&self) -> bool {
         self.is_active && self.is_directory_online
+    }
+
+    /// Whether it has reported, and can lead now or once its broker is unfenced.
+    fn is_present(&self) -> bool {
+        self.report.is_some() && self.is_directory_online && (self.is_active || self.is_starting)
+    }
+
+    /// Whether its log has the last record of the other replica's log.
+    fn contains(&self, other: &Self) -> bool {
+        self.report.zip(other.report).is_some_and(|(own, other)| own.tail.contains(&other.tail))
     }
 
     fn loss(&self) -> Option<Loss> {
@@ -96,6 +109,7 @@ impl<'a> Candidates<'a> {
             id: *id,
             report: context.log_reports.get(image, topic_id, index, *id),
             is_active: is_active(*id),
+            is_starting: context.log_reports.is_starting(*id),
             is_directory_online: is_directory_online(image, partition, *id),
             had_all_committed: had_all_committed(*id),
             may_have_all_committed: partition.counts_on(*id),
@@ -109,13 +123,8 @@ impl<'a> Candidates<'a> {
         let replicas: Vec<Candidate<'a>> = partition.replicas.iter().filter(is_awaited).map(candidate).collect();
 
         // The partition's epoch has grown with the loss of its leader.
-        let has_older_copy = |id: &i32| {
-            let of_leader = replicas.iter().find(|replica| replica.id == *id).and_then(|leader| leader.report);
-            let mut reports = replicas.iter().filter_map(|replica| replica.report);
-            of_leader
-                .is_some_and(|it| reports.any(|report| report.tail.disproves(&it.tail, partition.leader_epoch - 1)))
-        };
-        let last_leader = partition.last_known_leader().filter(|id| !has_older_copy(id));
+        let last_leader =
+            partition.last_known_leader().filter(|id| !has_older_copy(&replicas, *id, partition.leader_epoch - 1));
 
         // Milena cannot vouch for what a log has acknowledged under Kafka.
         let is_settled = |replica: &Candidate<'_>| {
@@ -128,9 +137,14 @@ impl<'a> Candidates<'a> {
 
     /// The choices for an election.
     pub(super) fn fallback(&self) -> Fallback {
-        let unreported: Vec<i32> = self.replicas.iter().filter(|it| it.report.is_none()).map(|it| it.id).collect();
-        let witnessed = if unreported.is_empty() { None } else { self.witnessed() };
-        Fallback { best: self.best(), unreported, witnessed, unclean: self.best_available() }
+        let witnessed = self.witnessed();
+        let passed_over = self.replicas.iter().filter(|replica| self.is_passed_over(replica, witnessed));
+        Fallback {
+            best: self.best(),
+            witnessed: witnessed.map(|replica| replica.id),
+            passed_over: passed_over.map(|replica| replica.id).collect(),
+            unclean: self.best_available(),
+        }
     }
 
     /// A running replica that has lost its log. Only an operator's request elects it while another replica may have records.
@@ -149,23 +163,31 @@ impl<'a> Candidates<'a> {
             return self.last_leader().filter(|leader| leader.may_lead()).map(|leader| leader.id);
         }
 
-        let has_full_log = self.replicas.iter().any(|replica| replica.had_all_committed && replica.has_kept_its_log());
         // A leader that lacks committed records would take them from the logs on disks that are only not mounted.
+        let has_full_log = self.replicas.iter().any(|replica| replica.had_all_committed && replica.has_kept_its_log());
         if !has_full_log && self.replicas.iter().any(|replica| replica.loss() == Some(Loss::LogDir)) {
             return None;
         }
-        let awaited = self.replicas.iter().filter(|replica| !(has_full_log && replica.is_absent_newcomer()));
-        let ranked = awaited.map(|replica| Some((replica, self.rank(replica)?))).collect::<Option<Vec<_>>>()?;
+
+        for replica in &self.replicas {
+            let is_awaited = !(has_full_log && replica.is_absent_newcomer());
+            if is_awaited && replica.report.is_none() {
+                return None;
+            }
+        }
         if self.replicas.iter().all(Candidate::has_lost_all) {
             return self.without_log();
         }
 
-        let highest = ranked.iter().map(|(_, rank)| rank).max()?;
-        let able = ranked.iter().filter(|(replica, rank)| rank == highest && replica.may_lead());
-        let first = able.map(|(replica, _)| replica).min_by_key(|replica| !replica.is_complete);
-        // Among equal logs the last leader wins, as in Kafka. It reports while it is still fenced, so the election waits for it.
-        if let Some(leader) = self.last_leader().filter(|leader| self.rank(leader).as_ref() == Some(highest))
-            && leader.is_directory_online
+        let highest = self.replicas.iter().filter_map(|replica| self.rank(replica)).max()?;
+        let equal = self.replicas.iter().filter(|replica| replica.may_lead() && self.rank(replica) == Some(highest));
+        let first = equal.min_by_key(|replica| !replica.is_complete);
+
+        // Among equal logs the last leader wins, as in Kafka. It reports while it is still fenced, so the election waits while it
+        // starts. Otherwise the first broker to be unfenced would lead all partitions.
+        if let Some(leader) = self.last_leader()
+            && leader.is_present()
+            && self.rank(leader) == Some(highest)
             && (leader.is_complete || first.is_none_or(|first| !first.is_complete))
         {
             return leader.is_active.then_some(leader.id);
@@ -176,24 +198,41 @@ impl<'a> Candidates<'a> {
     /// Returns the replica to elect although others are absent, if there are enough witnesses.
     ///
     /// A power cut takes only the end of a log. So a witness that lacks a committed record ranks below each witness that has all.
-    fn witnessed(&self) -> Option<i32> {
+    fn witnessed(&self) -> Option<&Candidate<'a>> {
         if !self.is_settled || self.has_lost_metadata() {
             return None;
         }
 
-        let witnesses = || self.replicas.iter().filter(|replica| self.is_witness(replica));
-        let has_synced = witnesses().filter_map(|witness| witness.report).any(|report| report.trust == Trust::Synced);
-        let is_complete_absent = self.replicas.iter().any(|it| it.may_have_all_committed && it.report.is_none());
-        let survives_one_power_cut = witnesses().count() >= 2 && !is_complete_absent;
-        if !(has_synced || survives_one_power_cut) {
+        // A witness that has died since its report is of use only if a present replica has its records.
+        let present = || self.replicas.iter().filter(|replica| replica.is_present());
+        let mut witnesses: Vec<&Candidate<'a>> = self.replicas.iter().filter(|it| self.is_witness(it)).collect();
+        witnesses.retain(|witness| present().any(|replica| replica.contains(witness)));
+
+        // `max_by_key` returns the last of equal replicas, so the reversed order prefers the first.
+        let best_witness = witnesses.iter().max_by_key(|witness| self.rank(witness))?;
+        let containing = present().filter(|replica| replica.contains(best_witness));
+        let leader =
+            containing.rev().max_by_key(|it| (self.rank(it), self.is_witness(it), it.may_lead(), it.is_complete))?;
+        if !leader.may_lead() {
             return None;
         }
 
-        let vouched = &witnesses().max_by_key(|witness| self.rank(witness))?.report?.tail;
-        let containing =
-            self.replicas.iter().filter(|it| it.report.is_some_and(|report| report.tail.contains(vouched)));
-        let order = |it: &&Candidate<'_>| (self.rank(it), self.is_witness(it), it.may_lead(), it.is_complete);
-        containing.rev().max_by_key(order).filter(|best| best.may_lead()).map(|best| best.id)
+        if witnesses.iter().filter_map(|witness| witness.report).any(|report| report.trust == Trust::Synced) {
+            return Some(leader);
+        }
+
+        // Two witnesses survive one power cut. After more power cuts, a replica that is passed over may have the only copies.
+        let misses_complete_log =
+            self.replicas.iter().any(|it| it.may_have_all_committed && self.is_passed_over(it, Some(leader)));
+        (witnesses.len() >= 2 && !misses_complete_log).then_some(leader)
+    }
+
+    /// Whether a replica may have a better log than the elected one: it has not reported, or is absent since a better report.
+    fn is_passed_over(&self, replica: &Candidate<'_>, witnessed: Option<&Candidate<'_>>) -> bool {
+        if replica.report.is_none() {
+            return true;
+        }
+        !replica.is_present() && witnessed.is_some_and(|leader| self.rank(replica) > self.rank(leader))
     }
 
     fn is_witness(&self, replica: &Candidate<'_>) -> bool {
@@ -234,6 +273,16 @@ impl<'a> Candidates<'a> {
         }
         self.replicas.iter().find(|replica| Some(replica.id) == self.last_leader && replica.loss().is_none())
     }
+}
+
+/// Whether the reports show that `leader` has returned with an older copy of the log with which it led in `leader_epoch`.
+fn has_older_copy(replicas: &[Candidate<'_>], leader: i32, leader_epoch: LeaderEpoch) -> bool {
+    let Some(of_leader) = replicas.iter().find(|replica| replica.id == leader).and_then(|replica| replica.report)
+    else {
+        return false;
+    };
+    let mut reports = replicas.iter().filter_map(|replica| replica.report);
+    reports.any(|report| report.tail.disproves(&of_leader.tail, leader_epoch))
 }
 
 /// Whether no replica is on a broker of a release of Milena that does not report logs.

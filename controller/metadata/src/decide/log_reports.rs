@@ -16,8 +16,8 @@ use super::Operation;
 pub struct LogReports {
     /// By topic id, partition and broker.
     by_replica: BTreeMap<(Uuid, i32, i32), Received>,
-    /// When the process of each node was last known to run.
-    last_seen: BTreeMap<i32, Duration>,
+    /// When each broker was last known to be starting: its process ran, but it was fenced.
+    last_starting: BTreeMap<i32, Duration>,
     /// The monotonic clock at the last [`LogReports::observe`].
     now: Duration,
     /// What has happened up to this time is a session ago.
@@ -34,21 +34,38 @@ struct Received {
 
 impl LogReports {
     /// Notes the time, and the nodes whose processes run. A broker may run for minutes before it reports, while it recovers its logs.
-    pub fn observe(&mut self, now: Duration, session: Duration, running: impl IntoIterator<Item = i32>) {
-        (self.now, self.session_ago) = (now, now.checked_sub(session));
-        self.last_seen.extend(running.into_iter().map(|id| (id, now)));
+    pub fn observe(
+        &mut self,
+        image: &MetadataImage,
+        now: Duration,
+        session: Duration,
+        running: impl IntoIterator<Item = i32>,
+    ) {
+        self.now = now;
+        self.session_ago = now.checked_sub(session);
+        for id in running {
+            self.note_running(image, id);
+        }
+    }
+
+    fn note_running(&mut self, image: &MetadataImage, id: i32) {
+        if !image.brokers.is_unfenced(id) {
+            self.last_starting.insert(id, self.now);
+        }
     }
 
     /// Remembers the reports in an operation. Call it with every operation, before that is decided on `image`.
     pub fn note(&mut self, image: &MetadataImage, operation: &Operation) {
         match operation {
             Operation::AssignReplicasToDirs { request, .. } => {
-                let (broker_id, broker_epoch) = (request.broker_id.0, request.broker_epoch);
+                let broker_id = request.broker_id.0;
+                let broker_epoch = request.broker_epoch;
                 for report in LogReport::all_in(request).into_iter().flatten() {
                     if report.is_current(image, broker_id, broker_epoch) {
                         let replica = (report.topic_id, report.partition_id, broker_id);
                         let since = self.current(image, replica).map_or(self.now, |known| known.since);
                         self.by_replica.insert(replica, Received { report, broker_epoch, since });
+                        self.note_running(image, broker_id);
                     }
                 }
             }
@@ -65,11 +82,19 @@ impl LogReports {
         self.current(image, (topic_id, index, replica)).map(|received| &received.report)
     }
 
-    /// Whether a replica has had its session: its report is that old, or it has none, and its broker has been down for that long.
+    /// Whether a broker was starting within the last session, so that it may still report or lead.
+    pub(super) fn is_starting(&self, broker: i32) -> bool {
+        self.last_starting.get(&broker).copied() > self.session_ago
+    }
+
+    /// Whether a replica has had its session: its report is that old, or it has none and its broker is not starting.
+    ///
+    /// A broker reports before it is unfenced. So an unfenced broker that sends no report cannot read the log, and waiting for it is
+    /// as useless as waiting for a dead broker.
     pub(super) fn is_settled(&self, image: &MetadataImage, topic_id: Uuid, index: i32, replica: i32) -> bool {
         match self.current(image, (topic_id, index, replica)) {
             Some(received) => Some(received.since) <= self.session_ago,
-            None => !image.brokers.is_unfenced(replica) && self.last_seen.get(&replica).copied() <= self.session_ago,
+            None => !self.is_starting(replica),
         }
     }
 

@@ -44,6 +44,7 @@ mod replicas;
 mod security;
 #[cfg(test)]
 mod support;
+mod sweep;
 #[cfg(test)]
 mod tiers;
 #[cfg(test)]

@@ -10,12 +10,12 @@ use milena_metadata::{MetadataImage, Operation, Record};
 
 use crate::best_log::Outage;
 
-const SESSION: Duration = Duration::from_secs(9);
+pub(crate) const SESSION: Duration = Duration::from_secs(9);
 
 /// A broker, and what it reports.
-type Report = (i32, LogTail, Trust, Option<Loss>);
+pub(crate) type Report = (i32, LogTail, Trust, Option<Loss>);
 
-fn log(id: i32, end: i64, trust: Trust) -> Report {
+pub(crate) fn log(id: i32, end: i64, trust: Trust) -> Report {
     (id, LogTail::new(end, [(0, 0)].into_iter()), trust, None)
 }
 
@@ -36,8 +36,8 @@ fn outages(isr: &[i32]) -> Vec<Outage> {
 
 impl Outage {
     /// Returns the leader after these reports. The broker `running` does not report.
-    fn report_at(&mut self, now: Duration, reports: &[Report], running: Option<i32>) -> i32 {
-        self.0.log_reports.observe(now, SESSION, running);
+    pub(crate) fn report_at(&mut self, now: Duration, reports: &[Report], running: Option<i32>) -> i32 {
+        self.0.log_reports.observe(&self.0.image, now, SESSION, running);
         let (topic_id, leader_epoch) = (self.0.topic("t").id, self.partition().leader_epoch);
         for (id, tail, trust, loss) in reports.iter().cloned() {
             let report = LogReport { topic_id, partition_id: 0, leader_epoch, loss, tail, trust };
@@ -132,6 +132,54 @@ fn a_broker_that_runs_is_awaited_however_long_it_recovers() {
             [NO_LEADER, NO_LEADER, NO_LEADER, 1]
         );
     }
+}
+
+/// One disk of a running broker was dead, so its replica never reported. The partition had no leader until that broker was stopped.
+#[test]
+fn a_running_broker_that_cannot_read_its_log_is_awaited_for_a_session() {
+    let synced = [log(1, 10, Synced)];
+    let out_of_sync = [log(1, 10, Intact), log(2, 10, Intact)];
+    for (isr, reports) in [(&[1, 2, 3][..], &synced[..]), (&[1, 2], &out_of_sync)] {
+        for mut outage in outages(isr) {
+            for report in reports {
+                outage.restart(report.0);
+            }
+            assert_eq!([1, 5].map(|it| outage.report_at(SESSION * it, reports, Some(3))), [NO_LEADER; 2]);
+
+            outage.restart(3);
+            assert_eq!([5, 6].map(|it| outage.report_at(SESSION * it, reports, Some(3))), [NO_LEADER, 1]);
+            assert!(outage.partition().integrity.passed_over.contains(&3));
+        }
+    }
+}
+
+/// The last leader reports `of_leader` and dies. Brokers 2 to 4 then report `of_others`, and broker 2 must lead or nobody.
+#[track_caller]
+fn check_dead_leader(of_leader: LogTail, of_others: Trust, expected: Option<&[i32]>) {
+    for mut outage in outages(&[1, 2, 3]) {
+        (1..=4).for_each(|id| outage.restart(id));
+        outage.fence(1);
+        outage.report_at(SESSION, &[(1, of_leader.clone(), of_others, None)], Some(1));
+
+        let reports = [2, 3, 4].map(|id| log(id, 10, of_others));
+        assert_eq!(outage.report_at(SESSION, &reports, None), NO_LEADER, "it has a session to return");
+        assert_eq!(outage.report_at(SESSION * 2, &reports, None), if expected.is_some() { 2 } else { NO_LEADER });
+        assert_eq!(outage.partition().integrity.passed_over, expected.unwrap_or_default());
+    }
+}
+
+/// The last leader reported its log and died again. Its report stayed current, so the election waited for it without an end.
+#[test]
+fn a_broker_that_dies_after_its_report_is_awaited_for_a_session() {
+    check_dead_leader(log(1, 10, Intact).1, Intact, Some(&[]));
+    check_dead_leader(log(1, 10, Synced).1, Synced, Some(&[]));
+    check_dead_leader(log(1, 12, Synced).1, Synced, Some(&[1]));
+}
+
+#[test]
+fn the_report_of_a_dead_broker_still_shows_that_the_others_may_lack_committed_records() {
+    check_dead_leader(log(1, 12, Intact).1, Intact, None);
+    check_dead_leader(log(1, 12, Synced).1.with_high_watermark(11), Synced, None);
 }
 
 #[test]
