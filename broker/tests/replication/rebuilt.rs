@@ -21,7 +21,7 @@ use super::*;
 const OFFSETS: &str = "__consumer_offsets";
 const GROUPS: i64 = 10;
 /// Each batch of such a broker stays in its own segment.
-const NO_CLEANER: &str = "log.cleaner.enable=false";
+pub(super) const NO_CLEANER: &str = "log.cleaner.enable=false";
 
 /// The segments in a directory, the oldest first.
 fn segments(dir: &Path) -> Vec<PathBuf> {
@@ -31,14 +31,14 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
     segments
 }
 
-fn remove_segment(segment: &Path, extensions: &[&str]) {
+pub(super) fn remove_segment(segment: &Path, extensions: &[&str]) {
     for extension in extensions {
         fs::remove_file(segment.with_extension(extension)).unwrap();
     }
 }
 
 /// Changes the last byte of this value in the log of a broker.
-fn corrupt(cluster: &Cluster, id: i32, value: &str) {
+pub(super) fn corrupt(cluster: &Cluster, id: i32, value: &str) {
     let find = |path: PathBuf| {
         let position = fs::read(&path).unwrap().windows(value.len()).position(|it| it == value.as_bytes())?;
         Some((path, position + value.len() - 1))
@@ -218,7 +218,7 @@ fn with_tombstone(keys: &str) -> Cluster {
     cluster
 }
 
-fn segment_at(cluster: &Cluster, id: i32, offset: i64) -> PathBuf {
+pub(super) fn segment_at(cluster: &Cluster, id: i32, offset: i64) -> PathBuf {
     cluster.log_of(id, 0).join(format!("{offset:020}.log"))
 }
 
@@ -316,7 +316,8 @@ fn a_replica_that_was_passed_over_repairs_its_incomplete_leader() {
 #[test]
 fn the_operator_chooses_between_an_incomplete_leader_and_a_diverged_replica() {
     let mut cluster = with_incomplete_leader(&["later"]);
-    cluster.doctor_says(&["partition-damaged", "To keep this replica's log, stop broker 1"]);
+    cluster.doctor_says(&["partition-damaged", "has different records than this replica", "milena recover-partitions"]);
+    cluster.until_planned("Way out: stop broker 1, and elect broker 2.");
     cluster.stop(1);
     elect_uncleanly(&cluster, 2);
     cluster.start(1);
@@ -333,7 +334,8 @@ fn check_operator_restores_service(find: impl FnOnce(&mut Cluster)) {
     corrupt(&cluster, 1, "only on 2");
     corrupt(&cluster, 2, "only on 1");
     find(&mut cluster);
-    cluster.doctor_says(&["partition-damaged", "--prefer"]);
+    cluster.doctor_says(&["partition-damaged", "milena recover-partitions"]);
+    cluster.until_planned("and declare its corrupt or missing records lost");
 
     let (_, said) = cluster.verify("--partition 0 --prefer 1");
     assert!(said.contains("Broker 1 declared the offsets 0"), "{said}");
@@ -422,7 +424,7 @@ fn a_replica_that_returns_after_an_unclean_election_is_rebuilt() {
 
 impl Cluster {
     /// Sends a record with a key and `acks=1`.
-    fn produce_unreplicated(&self, value: &str) {
+    pub(super) fn produce_unreplicated(&self, value: &str) {
         let mut batch = BatchBuilder::new();
         batch.append(1_700_000_000_000, Some(b"unreplicated"), Some(value.as_bytes()), []);
         let request = produce_to(TOPIC, 0, 1, batch.build().unwrap().freeze());

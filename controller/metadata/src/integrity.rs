@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
-use milena_protocol::Offset;
 use milena_protocol::wire::{Reader, WireError, Writer};
+use milena_protocol::{LeaderEpoch, Offset};
 use uuid::Uuid;
 
 /// The tag of the reports. Kafka has no such field.
@@ -24,6 +24,8 @@ pub struct PartitionIntegrity {
     pub passed_over: Vec<i32>,
     /// Covers all offsets that were lost, and not deleted. A copy of these records is quarantined, never deleted.
     pub lost: Range<Offset>,
+    /// The first leader epoch after the last loss. It is also `None` if a controller of release 0.8.0 wrote this state last.
+    pub loss_epoch: Option<LeaderEpoch>,
 }
 
 /// What a broker knows of one of its replicas.
@@ -70,10 +72,19 @@ impl PartitionIntegrity {
         writer.int32s(&self.passed_over);
         writer.int64(self.lost.start);
         writer.int64(self.lost.end);
+        // Release 0.8.0 ignores the rest of the tagged field.
+        if let Some(epoch) = self.loss_epoch {
+            writer.int32(epoch);
+        }
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(Self { incomplete: reader.int32s()?, passed_over: reader.int32s()?, lost: reader.int64()?..reader.int64()? })
+        Ok(Self {
+            incomplete: reader.int32s()?,
+            passed_over: reader.int32s()?,
+            lost: reader.int64()?..reader.int64()?,
+            loss_epoch: reader.int32().ok(),
+        })
     }
 }
 

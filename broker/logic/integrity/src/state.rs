@@ -46,7 +46,7 @@ pub enum Stale {
 pub enum Difference {
     /// A scrub has found other records than those of its peers. Only the operator can tell which are right.
     Undecided,
-    /// It is compacted, and its leader may lack committed records. A truncation would lose the older values of their keys.
+    /// It is compacted, and cannot follow its leader without a rebuild: see [`DivergenceCheck`](crate::DivergenceCheck).
     Diverged,
 }
 

@@ -141,6 +141,7 @@ fn on_integrity(context: &Context<'_>, broker: i32, report: &IntegrityReport) ->
     let mut integrity = partition.integrity.clone();
     if !integrity.has_recorded(&report.lost) {
         integrity.lost = cover(&integrity.lost, &report.lost);
+        integrity.loss_epoch = Some(partition.leader_epoch + 1);
         integrity.pass_over(&without(&partition.replicas, &[&partition.isr[..], &[broker]].concat()));
     }
     integrity.incomplete.retain(|id| *id != broker);

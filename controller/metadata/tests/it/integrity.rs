@@ -212,7 +212,11 @@ fn a_reported_loss_is_recorded_once_and_begins_a_leader_epoch() {
             (partition.leader, partition.leader_epoch, partition.partial_election_epoch),
             (1, epoch + 1, epoch + 1)
         );
-        assert_eq!(partition.integrity, PartitionIntegrity { incomplete: vec![], passed_over: vec![3], lost: 10..20 });
+        let loss_epoch = Some(epoch + 1);
+        assert_eq!(
+            partition.integrity,
+            PartitionIntegrity { incomplete: vec![], passed_over: vec![3], lost: 10..20, loss_epoch }
+        );
 
         outage.report_integrity(1, false, 30..40);
         outage.report_integrity(1, true, 0..0);

@@ -128,9 +128,8 @@ impl Partition {
             FollowerAction::None if holds_start => return Err(Refusal::OffsetNotAvailable.into()),
             FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
-            FollowerAction::TruncateTo(offset)
-                if self.has_committed_from(&log, offset, answer) && self.diverge_if_compacted(&log) =>
-            {
+            FollowerAction::TruncateTo(offset) if self.diverges_at(&log, offset, answer) => {
+                self.diverge();
                 return Ok(true);
             }
             FollowerAction::TruncateTo(offset) => {
@@ -153,19 +152,6 @@ impl Partition {
             self.append_checked(&mut log, batches.as_ref(), now).await?;
         }
         Ok(true)
-    }
-
-    /// Whether a truncation to `offset` would remove committed records. No ordinary failover asks for that.
-    fn has_committed_from(&self, log: &Log, offset: Offset, answer: FetchAnswer) -> bool {
-        // A leader of an earlier release may lack a compacted epoch without any loss, and cannot be the source of a rebuild.
-        let offset = match answer {
-            FetchAnswer::Diverging(epoch) if !self.host.newest_image().features.records_integrity() => {
-                offset.max(epoch.end_offset)
-            }
-            _ => offset,
-        };
-        // After a crash, the checkpoint of the high watermark may be older than that of the cleaner.
-        log.log_start_offset() < log.log_end_offset() && offset < self.high_watermark().max(log.position().cleaned)
     }
 
     async fn append_checked(

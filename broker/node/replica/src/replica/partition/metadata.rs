@@ -68,7 +68,7 @@ impl Partition {
     }
 
     /// The offset of the newest metadata on which the partition has acted.
-    pub fn metadata_offset(&self) -> i64 {
+    fn metadata_offset(&self) -> i64 {
         self.metadata_offset.load(Ordering::Relaxed)
     }
 
@@ -113,7 +113,7 @@ impl Partition {
         registration: &PartitionRegistration,
         image: &MetadataImage,
     ) -> Result<(), StorageError> {
-        self.note_election(log, registration);
+        self.check_divergence(log, registration);
         if self.is_offline() {
             return Ok(());
         }

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use milena_integrity::{Difference, Integrity};
+use milena_integrity::{Difference, Integrity, Judgement, LocalLog};
 use milena_metadata::PartitionRegistration;
+use milena_partition_core::FetchAnswer;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::{Log, Rebuild, StorageError};
 
@@ -28,42 +29,50 @@ impl Partition {
         self.host.change_findings(self.place(), |it| it.integrity.lost_head = lost_head);
     }
 
-    /// Acts on an election. The log of the leader is the truth, and a compacted log that was passed over has diverged.
-    ///
-    /// An incomplete leader cannot be the source of a rebuild, and may need this replica's records. So the replica fetches from it,
-    /// and diverges only if it would have to truncate committed records.
-    pub(super) fn note_election(&self, log: &Log, registration: &PartitionRegistration) {
-        let (state, election, epoch) =
-            (&self.repair_state, registration.partial_election_epoch, registration.leader_epoch);
-        let leads = registration.leader == self.host.id;
-        let follows_incomplete = !leads && registration.integrity.incomplete.contains(&registration.leader);
-        let is_new =
-            state.known_election.swap(if follows_incomplete { -1 } else { election }, Ordering::Relaxed) != election;
-        // Once in each leader epoch, because the truncation would be refused again.
-        let tries_to_fetch = follows_incomplete && state.incomplete_in.swap(epoch, Ordering::Relaxed) != epoch;
-        // A log with later records was rebuilt before this startup.
-        let is_from_before = log.log_end_offset() > 0 && log.position().last_epoch < election;
-
-        if (leads || tries_to_fetch) && !self.may_replicate() {
-            self.host.change_findings(self.place(), |it| it.integrity.difference = None);
-            self.host.following.ask(self);
-        } else if is_new
-            && !follows_incomplete
-            && is_from_before
-            && registration.integrity.passed_over.contains(&self.host.id)
-        {
-            self.diverge_if_compacted(log);
+    /// Begins or ends a divergence, as new metadata requires.
+    pub(super) fn check_divergence(&self, log: &Log, registration: &PartitionRegistration) {
+        let local = self.local_log(log);
+        let judgement = self.repair_state.divergence.lock().on_metadata(&local, registration);
+        match judgement {
+            Judgement::Diverged => self.diverge(),
+            Judgement::Undecided if !self.may_replicate() => {
+                self.host.change_findings(self.place(), |it| it.integrity.difference = None);
+                self.host.following.ask(self);
+            }
+            Judgement::Undecided | Judgement::Unchanged => {}
         }
     }
 
-    /// Returns whether the log must be rebuilt, and not truncated: its cleaner may have removed older values that the leader needs.
-    pub(super) fn diverge_if_compacted(&self, log: &Log) -> bool {
-        // No cleaner works on a tiered log.
-        let is_compacted = self.reader.is_compacted() && !log.config().remote_storage_enable;
-        if is_compacted {
-            self.host.change_findings(self.place(), |it| it.integrity.difference = Some(Difference::Diverged));
+    /// Whether the leader's response, which demands a truncation to `offset`, shows that the log has diverged.
+    pub(super) fn diverges_at(&self, log: &Log, mut offset: Offset, response: FetchAnswer) -> bool {
+        // A leader of an earlier release may lack a compacted epoch without any loss, and cannot be the source of a rebuild.
+        let image = self.host.newest_image();
+        if let FetchAnswer::Diverging(epoch) = response
+            && !image.features.records_integrity()
+        {
+            offset = offset.max(epoch.end_offset);
         }
-        is_compacted
+
+        let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+        registration.is_some_and(|it| self.local_log(log).diverges_at(offset, it))
+    }
+
+    /// Stops fetching until the log is rebuilt, or the partition has another leader.
+    pub(super) fn diverge(&self) {
+        self.host.change_findings(self.place(), |it| it.integrity.difference = Some(Difference::Diverged));
+    }
+
+    fn local_log(&self, log: &Log) -> LocalLog {
+        let position = log.position();
+        LocalLog {
+            id: self.host.id,
+            // No cleaner works on a tiered log.
+            is_compacted: self.reader.is_compacted() && !log.config().remote_storage_enable,
+            offsets: position.log_start_offset..position.log_end_offset,
+            // After a crash, the checkpoint of the high watermark may be older than that of the cleaner.
+            committed_end: self.high_watermark().max(position.cleaned),
+            last_epoch: position.last_epoch,
+        }
     }
 
     pub(super) fn may_replicate(&self) -> bool {
@@ -105,6 +114,12 @@ impl Partition {
                 return Err(Refusal::NotLeader.into());
             }
 
+            // A log with another history may have committed other records at these offsets.
+            let own = self.high_watermark();
+            let has_same_history = self.may_replicate()
+                && self.reader.epoch_for_offset(own - 1) == copy.reader().epoch_for_offset(own - 1);
+            let high_watermark = if has_same_history { own } else { own.min(high_watermark) };
+
             self.repair_state.start_of_copy.store(copy.reader().deleted_end(), Ordering::SeqCst);
             log.prepare_rebuild(&copy);
             self.on_log_changed(log);
@@ -112,10 +127,14 @@ impl Partition {
             self.repair_state.start_of_copy.store(Offset::MAX, Ordering::SeqCst);
             let old = replaced?;
 
-            // A diverged log may have committed other records at these offsets.
-            let own = self.high_watermark();
+            // Without a leader epoch, the copy has only this log's own batches.
+            if let Some(registration) = known
+                && leader_epoch.is_some()
+            {
+                self.repair_state.divergence.lock().on_copied(registration);
+            }
             let mut core = self.core.lock();
-            core.on_rebuilt(log.position(), if self.may_replicate() { own } else { own.min(high_watermark) });
+            core.on_rebuilt(log.position(), high_watermark);
             log.on_high_watermark(core.published().high_watermark);
             self.publish(&core);
             drop(core);

@@ -2,16 +2,15 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
+use milena_integrity::DivergenceCheck;
 use milena_protocol::{LeaderEpoch, Offset};
+use parking_lot::Mutex;
 
 #[derive(Debug)]
 pub(crate) struct RepairState {
     /// The leader epoch in which a reassignment has created the log; -1 for any other log.
     added_in: AtomicI32,
-    /// The last partial election that the partition has acted on.
-    pub(super) known_election: AtomicI32,
-    /// The last leader epoch in which the leader was incomplete.
-    pub(super) incomplete_in: AtomicI32,
+    pub(super) divergence: Mutex<DivergenceCheck>,
     /// Whether the integrity table has lost oldest segments for it.
     pub(super) has_lost_head: AtomicBool,
     /// A rebuild is copying the last records, so the replica must not acknowledge more.
@@ -24,8 +23,7 @@ impl RepairState {
     pub(super) fn new() -> Self {
         Self {
             added_in: AtomicI32::new(-1),
-            known_election: AtomicI32::new(-1),
-            incomplete_in: AtomicI32::new(-1),
+            divergence: Mutex::default(),
             has_lost_head: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             start_of_copy: AtomicI64::new(Offset::MAX),

@@ -1,0 +1,191 @@
+//! Whether a follower's compacted log has *diverged*: it cannot become equal to its leader's log by a truncation and by fetching.
+//!
+//! A truncation removes the newest value of a key, and the cleaner may have removed the older values. A declared loss may remove a
+//! tombstone that the follower has not copied yet. In both cases the log is rebuilt. A log that is a beginning of its leader's fetches.
+
+use std::ops::Range;
+
+use milena_metadata::PartitionRegistration;
+use milena_protocol::{LeaderEpoch, Offset};
+
+/// A replica's own log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocalLog {
+    /// Its broker.
+    pub id: i32,
+    /// Whether a cleaner works on it, or did at some time.
+    pub is_compacted: bool,
+    /// From its start to its end.
+    pub offsets: Range<Offset>,
+    /// The records below this offset are known to be committed.
+    pub committed_end: Offset,
+    /// Its newest leader epoch.
+    pub last_epoch: LeaderEpoch,
+}
+
+/// What new metadata means for a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Judgement {
+    /// It has diverged, whatever its leader's log contains.
+    Diverged,
+    /// The partition has another leader, or its leader another state. An earlier divergence ends, and the next fetch decides again.
+    Undecided,
+    /// Nothing has changed.
+    Unchanged,
+}
+
+/// What a replica remembers for these decisions. A restart forgets it, which costs at most one more rebuild.
+#[derive(Debug, Default)]
+pub struct DivergenceCheck {
+    /// The last leader epoch, and whether its leader was incomplete.
+    leader: Option<(LeaderEpoch, bool)>,
+    /// The partition's lost offsets when the log was last copied from its start.
+    known_loss: Range<Offset>,
+}
+
+impl DivergenceCheck {
+    /// Call it with each change of the partition's metadata.
+    pub fn on_metadata(&mut self, log: &LocalLog, partition: &PartitionRegistration) -> Judgement {
+        if log.offsets.end == 0 {
+            self.on_copied(partition);
+        }
+        let leader = (partition.leader_epoch, has_incomplete_leader(partition));
+        let is_new_leader = self.leader.replace(leader) != Some(leader);
+
+        let integrity = &partition.integrity;
+        let loss_epoch = integrity.loss_epoch.unwrap_or(partition.partial_election_epoch);
+        if integrity.lost != self.known_loss && log.has_missed(loss_epoch, partition) {
+            return Judgement::Diverged;
+        }
+        if is_new_leader { Judgement::Undecided } else { Judgement::Unchanged }
+    }
+
+    /// The log was replaced by a copy of another replica's log.
+    pub fn on_copied(&mut self, partition: &PartitionRegistration) {
+        self.known_loss = partition.integrity.lost.clone();
+    }
+}
+
+impl LocalLog {
+    /// Whether the log has diverged, if its leader demands a truncation to `offset`. No ordinary failover causes that.
+    pub fn diverges_at(&self, offset: Offset, partition: &PartitionRegistration) -> bool {
+        if !self.is_compacted || self.offsets.is_empty() {
+            return false;
+        }
+        if offset < self.committed_end {
+            return true;
+        }
+
+        // After a crash, the log may have committed records above its checkpointed high watermark.
+        offset < self.offsets.end && self.has_missed(partition.partial_election_epoch, partition)
+    }
+
+    /// Whether this is a compacted log that the election or loss of `leader_epoch` has passed over, and that can be rebuilt for it.
+    fn has_missed(&self, leader_epoch: LeaderEpoch, partition: &PartitionRegistration) -> bool {
+        // An incomplete leader cannot be the source of a rebuild, and may need this replica's records for its own repair.
+        if has_incomplete_leader(partition) {
+            return false;
+        }
+        self.is_compacted && self.last_epoch < leader_epoch && partition.integrity.passed_over.contains(&self.id)
+    }
+}
+
+fn has_incomplete_leader(partition: &PartitionRegistration) -> bool {
+    partition.integrity.incomplete.contains(&partition.leader)
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_metadata::integrity::PartitionIntegrity;
+
+    use super::*;
+
+    const LOG: LocalLog = LocalLog { id: 2, is_compacted: true, offsets: 0..20, committed_end: 10, last_epoch: 3 };
+
+    /// Broker 1 leads since an unclean election in epoch 5, which has passed over broker 2.
+    fn after_election() -> PartitionRegistration {
+        PartitionRegistration {
+            replicas: vec![1, 2],
+            directories: Vec::new(),
+            isr: vec![1],
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            partial_election_epoch: 5,
+            integrity: PartitionIntegrity { passed_over: vec![2], ..PartitionIntegrity::default() },
+            leader: 1,
+            leader_recovery_state: 0,
+            leader_epoch: 5,
+            partition_epoch: 9,
+        }
+    }
+
+    fn after_loss(loss_epoch: Option<LeaderEpoch>) -> PartitionRegistration {
+        let mut partition = after_election();
+        partition.integrity.lost = 30..40;
+        partition.integrity.loss_epoch = loss_epoch;
+        partition
+    }
+
+    /// Every replica that an election had passed over was rebuilt. On a disk that was more than half full, writes never resumed.
+    #[test]
+    fn a_log_that_an_election_has_passed_over_diverges_only_if_it_must_truncate_records() {
+        let partition = after_election();
+        assert_eq!(DivergenceCheck::default().on_metadata(&LOG, &partition), Judgement::Undecided);
+        assert_eq!([9, 19, 20].map(|offset| LOG.diverges_at(offset, &partition)), [true, true, false]);
+
+        let plain = LocalLog { is_compacted: false, ..LOG };
+        let empty = LocalLog { offsets: 20..20, ..LOG };
+        assert!(!plain.diverges_at(9, &partition) && !empty.diverges_at(9, &partition));
+    }
+
+    #[test]
+    fn other_logs_diverge_only_below_their_committed_end() {
+        let mut compared = after_election();
+        compared.integrity.passed_over.clear();
+        let mut incomplete = after_election();
+        incomplete.integrity.incomplete.push(1);
+        let later = LocalLog { last_epoch: 5, ..LOG };
+
+        for (log, partition) in [(LOG, compared), (LOG, incomplete), (later, after_election())] {
+            assert_eq!([9, 10].map(|offset| log.diverges_at(offset, &partition)), [true, false], "{partition:?}");
+        }
+    }
+
+    #[test]
+    fn a_log_diverges_if_records_were_declared_lost_after_its_last_record() {
+        let judge = |log: &LocalLog, loss_epoch| DivergenceCheck::default().on_metadata(log, &after_loss(loss_epoch));
+        assert_eq!(judge(&LOG, Some(4)), Judgement::Diverged);
+        assert_eq!(judge(&LOG, None), Judgement::Diverged);
+        assert_eq!(judge(&LOG, Some(3)), Judgement::Undecided);
+        assert_eq!(judge(&LocalLog { is_compacted: false, ..LOG }, Some(4)), Judgement::Undecided);
+    }
+
+    #[test]
+    fn one_loss_causes_one_copy() {
+        let mut partition = after_loss(Some(4));
+        let mut rebuilt = DivergenceCheck::default();
+        rebuilt.on_copied(&partition);
+        let mut began_empty = DivergenceCheck::default();
+        began_empty.on_metadata(&LocalLog { offsets: 0..0, ..LOG }, &partition);
+
+        assert_eq!(rebuilt.on_metadata(&LOG, &partition), Judgement::Undecided);
+        assert_eq!(began_empty.on_metadata(&LOG, &partition), Judgement::Unchanged);
+        partition.integrity.lost.end += 1;
+        assert_eq!(rebuilt.on_metadata(&LOG, &partition), Judgement::Diverged);
+    }
+
+    #[test]
+    fn a_divergence_ends_once_with_each_leader_and_when_the_leader_becomes_incomplete() {
+        let mut partition = after_election();
+        let mut check = DivergenceCheck::default();
+        let changes: [fn(&mut PartitionRegistration); 3] =
+            [|_| {}, |it| it.leader_epoch += 1, |it| it.integrity.incomplete.push(1)];
+        for change in changes {
+            change(&mut partition);
+            assert_eq!(check.on_metadata(&LOG, &partition), Judgement::Undecided);
+            assert_eq!(check.on_metadata(&LOG, &partition), Judgement::Unchanged);
+        }
+    }
+}
