@@ -26,7 +26,7 @@ pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
 ];
 
 /// Kafka has no scripts for these tools, so they get no links.
-const WITHOUT_SCRIPT: [&str; 2] = ["schemas", "verify"];
+const WITHOUT_SCRIPT: [&str; 3] = ["recover-partitions", "schemas", "verify"];
 /// Both a command of Milena and a tool of Kafka. The help lists it with the commands.
 const CLUSTER: &str = "cluster";
 /// Commands of `kafka-cluster.sh`: `milena cluster` without one of them starts brokers.
@@ -63,7 +63,8 @@ pub(super) fn meant(line: &[OsString]) -> Option<(&'static str, Vec<String>)> {
     let is_for_brokers = || command == CLUSTER && !arguments.iter().any(|it| CLUSTER_COMMANDS.contains(&&**it));
     let tool = tool_named(command).filter(|_| !is_for_brokers())?;
     // Without any argument, Kafka's tools print their options.
-    let lacks_server = (tool == "verify" || !arguments.is_empty()) && !arguments.iter().any(|word| names_server(word));
+    let needs_no_argument = matches!(tool, "verify" | "recover-partitions");
+    let lacks_server = (needs_no_argument || !arguments.is_empty()) && !arguments.iter().any(|word| names_server(word));
     let is_script = command.starts_with("kafka-");
     let default = (lacks_server && !is_script && !WITHOUT_DEFAULT_SERVER.contains(&tool))
         .then(|| "--bootstrap-server=localhost:9092".to_owned());

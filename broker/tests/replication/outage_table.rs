@@ -77,7 +77,7 @@ impl Table {
         for topic in waiting {
             // It comes after two sessions, so the election has had its chance.
             let warning = self.cluster.until_printed(1, "are waiting for a leader");
-            assert!(warning.contains("on brokers {3}") && warning.contains("--election-type unclean"), "{warning}");
+            assert!(warning.contains("on brokers {3}") && warning.contains("milena recover-partitions"), "{warning}");
             assert_eq!(self.partition(1, topic).unwrap().leader_id, -1);
         }
     }
@@ -119,7 +119,7 @@ fn after_a_kill_of_all_only_a_synced_topic_goes_on_without_one_of_them() {
     table.return_two(&["one-leads", "one-follows", "two-leads", "two-follows"]);
 
     let findings = table.cluster.try_run("doctor").stdout;
-    for text in ["election-waiting", "two-leads-0 waits for broker 3", "--election-type unclean"] {
+    for text in ["election-waiting", "two-leads-0 waits for broker 3", "milena recover-partitions"] {
         assert!(findings.contains(text), "{text} is missing in {findings}");
     }
     table.return_all();

@@ -180,7 +180,7 @@ fn a_partition_waits_for_the_disks_of_its_last_in_sync_replicas() {
         }
         cluster.start_all();
         let warning = cluster.until_printed(1, "t-0, were stored in a log dir that this broker cannot find");
-        assert!(warning.contains("--election-type unclean"), "{warning}");
+        assert!(warning.contains("milena recover-partitions"), "{warning}");
         assert_eq!(cluster.partition().unwrap().leader_id, -1);
 
         // After the kills, the broker that registers first may still see a leader and begin an empty log. Its old disk is then

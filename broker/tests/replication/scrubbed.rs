@@ -405,7 +405,8 @@ fn the_operator_gives_up_oldest_segments_that_only_a_dead_broker_has() {
     let mut cluster = Cluster::start_with("log.retention.ms=-1").with_records(&[1, 2]);
     cluster.let_lost_head_lead(&[2]);
     cluster.reassign(&[1, 2, 3]);
-    assert!(cluster.verify("").1.contains("--prefer 1"));
+    assert!(cluster.verify("").1.contains("milena recover-partitions"));
+    cluster.until_planned("Way out: keep the log of broker 1, and declare");
     cluster.verify("--partition 0 --prefer 1");
     cluster.until_in_sync(&[1, 3]);
 }

@@ -20,6 +20,7 @@ pub mod mirror;
 mod network;
 pub mod partition_change;
 pub mod placement;
+pub mod planned_election;
 pub mod quota;
 pub mod reassignment;
 pub mod recently_used;

@@ -19,6 +19,7 @@ pub mod properties;
 pub mod quorum;
 pub mod reassignments;
 pub mod records;
+pub mod recovery;
 pub mod registry;
 pub mod share_groups;
 pub mod streams_groups;

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use milena_protocol::Offset;
+use milena_protocol::{LeaderEpoch, Offset};
+use serde::{Deserialize, Serialize};
 
 /// A replica on another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub struct Peer {
 pub struct PeerLog {
     /// From its first record to its end.
     pub offsets: Range<Offset>,
+    /// Its last leader epochs. An older broker sends none.
+    pub epochs: Epochs,
     /// The records below were deleted or given up. It is below the first record if the oldest segments are lost.
     pub deleted_end: Offset,
     /// The offsets that its broker knows to be lost.
@@ -36,6 +39,17 @@ pub struct PeerLog {
     pub may_give_log: bool,
 }
 
+/// The last leader epochs of a log with their start offsets, newest first. Older ones are unknown.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Epochs(pub Vec<(LeaderEpoch, Offset)>);
+
+impl Epochs {
+    /// The leader epoch of the record just below `offset`, and its start offset.
+    pub(crate) fn before(&self, offset: Offset) -> Option<(LeaderEpoch, Offset)> {
+        self.0.iter().copied().find(|(_, start_offset)| *start_offset < offset)
+    }
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -43,6 +57,7 @@ pub(crate) mod tests {
     pub(crate) fn sound(id: i32, is_compacted: bool) -> Peer {
         let log = PeerLog {
             offsets: 10..50,
+            epochs: Epochs::default(),
             deleted_end: 10,
             lost: 0..0,
             vanished: Vec::new(),
@@ -63,6 +78,7 @@ pub(crate) mod tests {
                     let (offsets, may_give_log) = (offsets.clone(), may_give_log && deleted_end == offsets.start);
                     logs.push(Some(PeerLog {
                         offsets,
+                        epochs: Epochs::default(),
                         deleted_end,
                         lost: 0..0,
                         vanished: Vec::new(),

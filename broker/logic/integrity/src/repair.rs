@@ -6,9 +6,10 @@
 
 use std::ops::Range;
 
-use milena_protocol::Offset;
+use milena_protocol::{LeaderEpoch, Offset};
 
 use crate::peer::{Peer, PeerLog};
+use crate::recovery::Way;
 use crate::state::Integrity;
 
 /// How many repairs or checks may run at once: see [`lane`].
@@ -28,8 +29,8 @@ pub struct Situation<'a> {
     pub is_compacted: bool,
     /// The offsets of the segments that its compacted log has lost.
     pub vanished: &'a [Range<Offset>],
-    /// The end of its log, if that is offline or could not be opened.
-    pub offline_end: Option<Offset>,
+    /// The end of its log and the leader epoch of its last record, if the log is offline or could not be opened.
+    pub offline_end: Option<(Offset, Option<LeaderEpoch>)>,
     /// The partition's leader.
     pub leader: Option<i32>,
     /// All other replicas.
@@ -67,7 +68,8 @@ pub enum Obstacle {
     NoSource,
     /// The operator can start that broker, or give the records up.
     #[error(
-        "broker {0} may have the missing oldest records of this replica, but they cannot be copied from that broker now"
+        "broker {0} may have the missing oldest records of this replica, but they cannot be copied from that broker \
+         now. To see the ways out, run milena recover-partitions"
     )]
     AwaitsBroker(i32),
     /// The controller is about to elect another replica.
@@ -76,19 +78,21 @@ pub enum Obstacle {
         all records takes over as the leader"
     )]
     StillLeads,
-    /// The operator can accept the loss with `--prefer` and this broker.
+    /// Only the operator can accept a loss.
     #[error(
-        "no available replica is known to have all the records that this replica needs. If no replica with these \
-         records comes back online, accept the loss: run milena verify for the partition with --prefer {0}"
+        "no available replica is known to have all the records that this replica needs. To see the way out that loses \
+         least, run milena recover-partitions"
     )]
-    NoCompleteReplica(i32),
+    NoCompleteReplica,
     /// This log has diverged from that of an incomplete leader. Only the operator can choose between them.
     #[error(
-        "the leader's log is incomplete and has different records than this replica. To keep this replica's log, stop \
-         broker {0} and elect another leader. To keep the leader's log, run milena verify for the partition with \
-         --prefer {0}"
+        "the log of the leader, broker {0}, is incomplete and has different records than this replica. To see the way \
+         out that loses least, run milena recover-partitions"
     )]
     DivergedFromIncomplete(i32),
+    /// The operator has asked to give up corrupt records without need.
+    #[error("another way out loses less: {0}. Run milena recover-partitions")]
+    BetterWay(Way),
     /// The partition has no leader, and this log may still be elected.
     #[error("the partition has no leader")]
     NoLeader,
@@ -159,37 +163,35 @@ impl Situation<'_> {
                 return Err(Obstacle::StillLeads);
             }
             (Some(leader), _) => complete.find(|(peer, _)| peer.id == leader),
-            (None, Some(end)) => {
-                complete.filter(|(_, log)| log.offsets.end >= end).max_by_key(|(_, log)| log.offsets.end)
+            (None, Some((end, epoch))) => {
+                complete.filter(|(_, log)| may_contain(log, end, epoch)).max_by_key(|(_, log)| log.offsets.end)
             }
             (None, None) => return Err(Obstacle::NoLeader),
         };
-        // The others can be rebuilt only from the longest log.
-        let ends =
-            self.logs().map(|(peer, log)| (log.offsets.end, peer.id)).chain(self.offline_end.map(|end| (end, self.id)));
-        let longest = ends.max_by_key(|(end, id)| (*end, -id)).map_or(self.id, |(_, id)| id);
+
         let Integrity { corrupt, lost_head, .. } = self.integrity;
         let is_only_diverged = !self.integrity.may_replicate() && corrupt.is_empty() && lost_head.is_empty();
         let obstacle = match self.logs().find(|(peer, _)| Some(peer.id) == self.leader) {
             Some((leader, _)) if is_only_diverged => Obstacle::DivergedFromIncomplete(leader.id),
-            _ => self.awaited().unwrap_or(Obstacle::NoCompleteReplica(self.leader.unwrap_or(longest))),
+            _ => self.awaited().unwrap_or(Obstacle::NoCompleteReplica),
         };
         source.map(|(peer, _)| peer.id).ok_or(obstacle)
     }
 
-    /// Whether the operator may give up the records that this replica lacks.
+    /// Whether the operator may give up the records that this replica lacks. `better` is the result of
+    /// [`PartitionState::better_than_giving_up`](crate::recovery::PartitionState::better_than_giving_up).
     ///
     /// # Errors
-    /// A complete replica can repair it, or it lacks only oldest records, which are the leader's to give up.
-    pub fn may_give_up(&self) -> Result<(), Obstacle> {
+    /// A complete replica can repair it, it lacks only oldest records, which are the leader's to give up, or another way loses less.
+    pub fn may_give_up(&self, better: Option<Way>) -> Result<(), Obstacle> {
         let complete = self.logs().find(|(peer, log)| peer.is_in_sync && log.may_give_log);
         match (complete, self.leader) {
             (Some(_), Some(leader)) if leader == self.id => Err(Obstacle::StillLeads),
             (Some((peer, _)), Some(_)) => Err(Obstacle::LeaderHasThem(peer.id)),
             (None, Some(leader)) if leader != self.id && self.integrity.corrupt.is_empty() => {
-                Err(Obstacle::NoCompleteReplica(leader))
+                Err(Obstacle::NoCompleteReplica)
             }
-            _ => Ok(()),
+            _ => better.map_or(Ok(()), |way| Err(Obstacle::BetterWay(way))),
         }
     }
 
@@ -246,6 +248,12 @@ impl Situation<'_> {
     }
 }
 
+/// Whether `log` may have the record of this epoch below `end`. If an epoch is unknown here, the check of the finished copy decides.
+fn may_contain(log: &PeerLog, end: Offset, epoch: Option<LeaderEpoch>) -> bool {
+    let has_other_history = log.epochs.before(end).zip(epoch).is_some_and(|((its, _), own)| its != own);
+    log.offsets.end >= end && !has_other_history
+}
+
 /// Whether a repair may write so many more bytes to a disk.
 ///
 /// # Errors
@@ -279,7 +287,9 @@ mod tests {
             for third in thirds.iter().filter(|it| it.is_in_sync || it.log.is_none()) {
                 let peers = &[second.clone(), third.clone()];
                 for (integrity, is_compacted) in states.iter().flat_map(|it| [(it, false), (it, true)]) {
-                    for (leader, offline_end) in [(Some(1), None), (Some(2), None), (None, None), (None, Some(50))] {
+                    for (leader, offline_end) in
+                        [(Some(1), None), (Some(2), None), (None, None), (None, Some((50, None)))]
+                    {
                         check(&Situation { id: 1, integrity, is_compacted, vanished: &[], offline_end, leader, peers });
                     }
                 }
@@ -320,7 +330,9 @@ mod tests {
                     seen[3] = true;
                     let has_all = it
                         .leader
-                        .map_or(it.offline_end.is_some_and(|end| log_of(source).offsets.end >= end), |id| id == source);
+                        .map_or(it.offline_end.is_some_and(|(end, _)| log_of(source).offsets.end >= end), |id| {
+                            id == source
+                        });
                     assert!(log_of(source).may_give_log && has_all, "{it:?}");
                 }
                 Ok(Repair::GiveUpVanished) => panic!("nothing has vanished in {it:?}"),
@@ -339,7 +351,7 @@ mod tests {
                     is_mixed || matches!(it.next_repair(), Ok(Repair::CopyRange { .. } | Repair::Rebuild(2))),
                     "{it:?}"
                 );
-                assert_eq!(it.may_give_up(), Err(Obstacle::LeaderHasThem(2)));
+                assert_eq!(it.may_give_up(None), Err(Obstacle::LeaderHasThem(2)));
             }
         });
     }
@@ -388,22 +400,20 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_replicas_without_a_leader_name_the_longest_log() {
+    fn without_a_leader_only_a_log_with_the_same_history_is_copied() {
         let integrity = &Integrity { corrupt: [(0, "wrong checksum".to_owned())].into(), ..Integrity::default() };
-        let mut other = sound(2, true);
-        other.log.iter_mut().for_each(|log| log.may_give_log = false);
-        for (end, longest) in [(49, 2), (50, 1), (51, 1)] {
-            let peers = std::slice::from_ref(&other);
-            let it = Situation {
-                id: 1,
-                integrity,
-                is_compacted: true,
-                vanished: &[],
-                offline_end: Some(end),
-                leader: None,
-                peers,
-            };
-            assert_eq!(it.next_repair(), Err(Obstacle::NoCompleteReplica(longest)));
+        let peer = |id, offsets, epochs| Peer {
+            log: sound(id, true).log.map(|log| PeerLog { offsets, epochs: peer::Epochs(epochs), ..log }),
+            ..sound(id, true)
+        };
+        let peers = &[peer(2, 10..60, vec![(2, 45), (1, 10)]), peer(3, 10..50, vec![(1, 10)])];
+        let cases =
+            [(45, Ok(Repair::Rebuild(2))), (50, Ok(Repair::Rebuild(3))), (51, Err(Obstacle::NoCompleteReplica))];
+        for (end, expected) in cases {
+            let offline_end = Some((end, Some(1)));
+            let it =
+                Situation { id: 1, integrity, is_compacted: true, vanished: &[], offline_end, leader: None, peers };
+            assert_eq!(it.next_repair(), expected);
         }
     }
 

@@ -7,6 +7,8 @@
 //! compare    one range on several replicas, until they are equal or surely different
 //! serve      what a replica does for those who ask        api, jobs, reading
 //! repair     a replica copies a range, is rebuilt, or gives records up
+//! recovery   the plan for a partition that waits for an operator, and its steps
+//! condition  what a replica says of its log for such a plan
 //! ```
 //!
 //! Reads happen on threads of low priority, without the append lock. Below `milena.version` 5 only the rebuild of a
@@ -14,10 +16,12 @@
 
 mod api;
 mod compare;
+mod condition;
 mod jobs;
 mod objects;
 mod old_logs;
 mod reading;
+mod recovery;
 mod repair;
 mod schedule;
 mod scrubber;
@@ -28,6 +32,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+pub use milena_integrity::recovery::api as recovery_api;
 pub(crate) use objects::LocalCopy;
 pub use scrubber::Scrubber;
 
@@ -48,5 +53,6 @@ pub async fn run(scrubber: Arc<Scrubber>, mut stop: watch::Receiver<bool>) {
     drop(scrubber.repairs.running.write().await);
     scrubber.jobs.abort_all();
     scrubber.verifications.abort_all();
+    scrubber.recoveries.abort_all();
     scrubber.write_note().await;
 }

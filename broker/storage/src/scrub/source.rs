@@ -106,6 +106,42 @@ impl LogReader {
         Ok(survey.runs(0..survey.size, pace)?.last().map_or(survey.offsets.start, |run| run.offsets.end))
     }
 
+    /// The offsets that the corrupt segment at `base_offset` has lost. They are all its offsets if no batch shows which.
+    ///
+    /// `log_end_offset` bounds the last segment, because a log that is not open does not know its end.
+    ///
+    /// # Errors
+    /// [`ScrubError`].
+    pub fn lost_in_segment(
+        &self,
+        base_offset: Offset,
+        log_end_offset: Offset,
+        pace: &mut Pace<'_>,
+    ) -> Result<Vec<Range<Offset>>, ScrubError> {
+        let view = self.view();
+        let survey = Survey::new(&view, view.segment_of(base_offset))?;
+        let end = survey.offsets.end.min(log_end_offset);
+
+        let mut lost = Vec::new();
+        let mut position = 0;
+        let mut offset = survey.offsets.start;
+        for run in survey.runs(0..survey.size, pace)? {
+            if run.bytes.start > position || survey.splits_at_gaps {
+                lost.push(offset..run.offsets.start);
+            }
+            position = run.bytes.end;
+            offset = run.offsets.end;
+        }
+
+        // Corrupt bytes at the end of the log had at least one record.
+        lost.push(offset..if position < survey.size { end.max(offset + 1) } else { end });
+        lost.retain(|offsets| !offsets.is_empty());
+        if lost.is_empty() {
+            lost.push(survey.offsets.start..end.max(survey.offsets.start + 1));
+        }
+        Ok(lost)
+    }
+
     /// Copies the files of the log into `dir`. Bytes that the device cannot read become zeros, and a missing segment leaves only an index.
     pub(crate) fn copy_files(&self, dir: &Path, pace: &mut Pace<'_>) -> Result<(), ScrubError> {
         let view = self.view();

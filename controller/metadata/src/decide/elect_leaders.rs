@@ -12,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::partition_change::Election;
+use crate::planned_election::PlannedElection;
 use crate::record::Record;
 
 use super::answer::ApiError;
@@ -69,6 +70,7 @@ fn refuse_all(request: &ElectLeadersRequest, error: &ApiError) -> Vec<ReplicaEle
 struct Elections<'a> {
     records: &'a mut Vec<Record>,
     partitions: BTreeSet<(Uuid, i32)>,
+    plan: Option<PlannedElection>,
 }
 
 fn elect_all(
@@ -77,7 +79,8 @@ fn elect_all(
     election: Election,
     records: &mut Vec<Record>,
 ) -> Vec<ReplicaElectionResult> {
-    let (mut results, mut elections) = (Vec::new(), Elections { records, partitions: BTreeSet::new() });
+    let mut results = Vec::new();
+    let mut elections = Elections { records, partitions: BTreeSet::new(), plan: PlannedElection::of(request) };
     let result =
         |topic: TopicName, rows| ReplicaElectionResult::default().with_topic(topic).with_partition_result(rows);
 
@@ -132,12 +135,26 @@ fn elect(
         return Err(ApiError::new(ResponseError::ElectionNotNeeded, message));
     }
 
+    let plan = elections.plan;
+    if plan.is_some_and(|plan| plan.leader_epoch != partition.leader_epoch) {
+        let message = "The partition has had another leader since the plan was made.";
+        return Err(ApiError::new(ResponseError::FencedLeaderEpoch, message));
+    }
+
     let elected = leadership::elect(context, topic, partition_id, partition, |change, candidates| {
         change.election = election;
         // Only this request of an operator may elect a replica without a log while another may have records.
         change.fallback.unclean = change.fallback.unclean.or_else(|| candidates.without_log());
+        if let Some(PlannedElection { leader, .. }) = plan
+            && ((change.is_acceptable_leader)(leader) || candidates.without_log() == Some(leader))
+        {
+            change.fallback.unclean = Some(leader);
+        }
     });
     match elected {
+        Some(record) if plan.is_some_and(|plan| plan.leader != record.leader) => {
+            Err(ApiError::new(ResponseError::EligibleLeadersNotAvailable, "The planned leader is not available."))
+        }
         Some(record) => {
             elections.partitions.insert((topic.id, partition_id));
             elections.records.push(Record::PartitionChange(record));

@@ -4,6 +4,7 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use milena_metadata::decide::LogReports;
 use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::{LogReport, LogTail, Loss, Trust};
+use milena_metadata::planned_election::PlannedElection;
 use milena_metadata::record::{AdoptedRecord, ConfigRecord, FeatureLevelRecord, NO_LEADER};
 use milena_metadata::{
     ConfigResourceType, MetadataImage, Operation, PartitionRegistration, Record, UNASSIGNED_DIRECTORY,
@@ -120,6 +121,23 @@ impl Outage {
         let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
         self.0.run(Operation::ElectLeaders { version: 2, request: request.with_timeout_ms(1) });
         self.leader()
+    }
+}
+
+#[test]
+fn a_planned_election_elects_only_its_leader_and_only_in_its_epoch() {
+    let mut outage = Outage::new();
+    outage.fence(3);
+    outage.report(1, (&[(0, 0)], 9));
+    outage.report(2, (&[(0, 0)], 5));
+
+    let epoch = outage.partition().leader_epoch;
+    for (leader_epoch, leader, expected) in
+        [(epoch - 1, 1, NO_LEADER), (epoch, 3, NO_LEADER), (epoch, 4, NO_LEADER), (epoch, 2, 2)]
+    {
+        let (version, request) = PlannedElection { leader_epoch, leader }.request("t", 0, 1);
+        outage.0.run(Operation::ElectLeaders { version, request });
+        assert_eq!(outage.leader(), expected, "broker {leader} in the epoch {leader_epoch}");
     }
 }
 

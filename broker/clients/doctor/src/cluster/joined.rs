@@ -10,8 +10,9 @@ use crate::{
 };
 
 const ELECTION: &str = "Start the brokers that have a replica of these partitions, with all their disks. An unclean \
-    election is a last resort: Apache Kafka's controller does not choose the most complete log, so records may be \
-    lost. If a Milena replica has lost records, its broker's log shows how to accept the loss. See docs/joining.md.";
+    election (kafka-leader-election.sh --election-type unclean) is a last resort: Apache Kafka's controller does not \
+    choose the most complete log, so records may be lost. If a Milena replica has lost records, its broker's log shows \
+    how to accept the loss. See docs/joining.md.";
 
 /// The cures for a joined cluster, by finding.
 const CURES: [(&str, &str); 6] = [
@@ -57,7 +58,9 @@ pub(super) fn correct_advice(findings: &mut [Finding]) {
         if let Some((_, cure)) = CURES.into_iter().find(|(id, _)| *id == finding.id) {
             cure.clone_into(&mut finding.cure);
         }
-        finding.commands.retain(|command| !command.starts_with("milena verify "));
+        let needs_own_controllers =
+            |command: &str| ["milena verify ", "milena recover-partitions "].iter().any(|it| command.starts_with(it));
+        finding.commands.retain(|command| !needs_own_controllers(command));
     }
 }
 
@@ -82,12 +85,16 @@ mod tests {
     #[test]
     fn only_a_joined_cluster_gets_no_advice_to_verify() {
         let mut seen = Observations::default();
-        seen.add(&scrubbing::PARTITION_DAMAGED, String::new(), [tool("verify", "--topic t")]);
+        seen.add(
+            &scrubbing::PARTITION_DAMAGED,
+            String::new(),
+            [tool("verify", "--topic t"), tool("recover-partitions", "")],
+        );
         let mut findings = seen.findings();
-        let advice = |it: &Finding| (it.cure.contains("milena verify"), it.commands.len());
+        let advice = |it: &Finding| (it.cure.contains("milena recover-partitions"), it.commands.len());
 
         correct_advice(&mut findings);
-        assert_eq!(advice(&findings[0]), (true, 1));
+        assert_eq!(advice(&findings[0]), (true, 2));
 
         findings.extend(judge(&joined(), &[1]));
         correct_advice(&mut findings);

@@ -42,7 +42,8 @@ pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
             seen.add(kind, format!("{topic}-{partition}, {last}: {finding}"), verify(topic, *partition, more));
         }
         for Trouble { topic, partition, reason } in &scrubbing.damaged {
-            seen.add(&kinds::PARTITION_DAMAGED, format!("{topic}-{partition} on broker {id}: {reason}"), []);
+            let evidence = format!("{topic}-{partition} on broker {id}: {reason}");
+            seen.add(&kinds::PARTITION_DAMAGED, evidence, [tool("recover-partitions", "")]);
         }
         for Trouble { topic, partition, reason } in &scrubbing.kept {
             seen.add(&kinds::OLD_LOG_KEPT, format!("on broker {id}, {reason}"), verify(topic, *partition, ""));

@@ -17,8 +17,7 @@ kinds! {
             reaches the corrupt data.",
         cure: "Correct the cause shown above. A replica is repaired automatically once an intact replica is online and \
             there is enough disk space. Restore any objects that are missing from remote storage. If no replica is \
-            intact, read docs/scrubbing.md before you use a last resort: milena verify --prefer for a compacted topic \
-            or lost oldest segments, otherwise milena repair on the stopped broker.",
+            intact, milena recover-partitions shows the way out that loses least. It changes nothing without --yes.",
     }
     DISK_NEEDS_REPAIRS "disk-needs-repairs" Warning {
         title: "A disk keeps corrupting records",

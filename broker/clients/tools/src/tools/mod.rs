@@ -24,6 +24,7 @@ mod log_dirs;
 mod metadata_quorum;
 mod producer_perf_test;
 mod reassign_partitions;
+mod recover_partitions;
 mod replica_verification;
 mod schemas;
 mod share_groups;
@@ -81,6 +82,7 @@ tools! {
     "schemas" => schemas, SchemasCommand, "Compare two schema registries, or copy one with its ids";
     "replica-verification" => replica_verification, ReplicaVerificationTool, "Compare the records of replicas";
     "verify" => verify, VerifyCommand, "Check, compare and repair the replicas on the brokers now";
+    "recover-partitions" => recover_partitions, RecoverPartitionsCommand, "Show and take the way out that loses least for partitions that wait";
     "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find hanging transactions";
     "delete-records" => delete_records, DeleteRecordsCommand, "Delete the records before an offset";
     "dump-log" => dump_log, DumpLogSegments, "Print segments, indexes and producer snapshots";

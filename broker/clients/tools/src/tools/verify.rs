@@ -23,7 +23,7 @@ const OPTIONS: [Opt; 5] = [
         "broker id",
         "Where replicas differ, keep this broker's records. The other brokers copy them and quarantine their own. If \
          every replica is known to be corrupt or incomplete, the records that this broker is missing are declared \
-         lost. Requires --topic and --partition.",
+         lost, unless milena recover-partitions knows a way that loses less. Requires --topic and --partition.",
     ),
 ];
 

@@ -392,6 +392,11 @@ impl Directories {
         self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::RecoveryPoint, partition)).flatten().unwrap_or(0)
     }
 
+    /// The stored high watermark of a log that was not opened yet; 0 if the checkpoint does not list it.
+    pub fn stored_high_watermark(&self, log_dir: usize, partition: &TopicPartition) -> Offset {
+        self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::HighWatermark, partition)).flatten().unwrap_or(0)
+    }
+
     /// Whether a directory there is the copy of a move that did not end; false if that cannot be told.
     pub fn is_unfinished(&self, log_dir: usize, partition: &PartitionDir) -> bool {
         self.with(log_dir, |dir| dir.is_unfinished(partition)).is_some_and(|found| found.unwrap_or(false))

@@ -6,7 +6,8 @@
 use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use milena_integrity::PeerLog;
+use milena_integrity::recovery::Condition;
+use milena_integrity::{Epochs, PeerLog};
 use milena_metrics::verification::Verdict;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::scrub::{Digest, Piece, Question, Wanted};
@@ -44,6 +45,8 @@ pub(super) enum Ask {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Job {
     Digest(Question, Urgency),
+    /// Describes the log for the plan of a recovery. It reads the corrupt segments. An older broker rejects it.
+    Describe,
     /// Repairs what the replica knows against its log.
     Heal,
     /// The operator has preferred this replica: it gives up the records that it lacks.
@@ -69,6 +72,7 @@ pub(super) enum Answer {
     /// The job goes on. Ask again, or it ends.
     Running,
     Digest(Digest),
+    Condition(Condition),
     Piece(Piece),
     /// The base offset of the first segment, and the `.snapshot` of its producers.
     Start(Offset, Vec<u8>),
@@ -89,6 +93,7 @@ pub(super) struct Status {
     /// The offsets of the segments that its compacted log has lost.
     pub(super) vanished: Vec<Range<Offset>>,
     pub(super) log_end_offset: Offset,
+    pub(super) epochs: Epochs,
     pub(super) high_watermark: Offset,
     pub(super) last_stable_offset: Offset,
     /// How far it has compacted; `None` if it never has.
@@ -108,6 +113,7 @@ impl Status {
     pub(super) fn log(&self) -> PeerLog {
         PeerLog {
             offsets: self.log_start_offset..self.log_end_offset,
+            epochs: self.epochs.clone(),
             deleted_end: self.lost_from.unwrap_or(self.log_start_offset),
             lost: self.given_up_start..self.given_up_end,
             vanished: self.vanished.clone(),

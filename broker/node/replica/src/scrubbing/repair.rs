@@ -21,7 +21,7 @@ use futures_util::future::BoxFuture;
 use milena_integrity::{Integrity, LANES, Peer, Repair, Situation, check_space, lane};
 use milena_metadata::PartitionRegistration;
 use milena_metadata::decide::is_internal;
-use milena_protocol::{Offset, TopicPartition};
+use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
 use milena_storage::compaction::Pace;
 use milena_storage::scrub::{Aim, Damage, Method, Question, ScrubError};
 use milena_storage::{LogConfig, LogReader};
@@ -94,7 +94,7 @@ struct Facts {
     peers: Vec<Peer>,
     is_compacted: bool,
     vanished: Vec<Range<Offset>>,
-    offline_end: Option<Offset>,
+    offline_end: Option<(Offset, Option<LeaderEpoch>)>,
 }
 
 impl Facts {
@@ -196,7 +196,7 @@ impl Scrubber {
             Job::Fill(offsets) => self.fill(&target, offsets).await,
             Job::Replace(broker, ranges) => self.take_preferred(&target, broker, ranges).await,
             Job::GiveUp => self.give_up_for_operator(&target).await,
-            Job::Heal | Job::Digest(..) => self.repair_own(&target).await,
+            Job::Heal | Job::Digest(..) | Job::Describe => self.repair_own(&target).await,
         };
         self.revive(&target).await;
         repairs
@@ -299,6 +299,7 @@ impl Scrubber {
                 None if registration.has_leader() => None,
                 None => Some(self.end_of_refused(target).await?),
             };
+            let offline_end = offline_end.map(|end| (end, target.reader.epoch_for_offset(end - 1)));
 
             let (integrity, vanished) = (findings.integrity, target.reader.vanished());
             let facts = Facts { registration, integrity, peers, is_compacted, vanished, offline_end };

@@ -34,6 +34,7 @@ pub struct Scrubber {
     pub(super) jobs: Jobs<Reply>,
     /// What clients have asked for.
     pub(super) verifications: Jobs<Verification>,
+    pub(super) recoveries: Jobs<super::recovery_api::Response>,
     pub(super) records: Mutex<BTreeMap<Place, Record>>,
     /// The hash of the note as it was last read or written.
     pub(super) noted: Mutex<u64>,
@@ -52,6 +53,7 @@ impl Scrubber {
             reading: Reading::new(node),
             jobs: Jobs::new(),
             verifications: Jobs::new(),
+            recoveries: Jobs::new(),
             records: Mutex::default(),
             noted: Mutex::default(),
             repairs: Repairs::default(),

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::api::{self, Answer, Ask, Job, Reply, Request, Status, Urgency};
+use super::condition::last_epochs;
 use super::scrubber::{Scrubber, TARGET};
 use crate::events::{self, Event};
 use crate::replica::partition::Partition;
@@ -101,6 +102,7 @@ impl Scrubber {
     async fn work(self: Arc<Self>, place: Place, job: Job) -> Reply {
         match job {
             Job::Digest(question, urgency) => self.digest(place, question, urgency).await,
+            Job::Describe => Ok(Answer::Condition(self.condition(place).await)),
             repair => self.repair_apart(place, repair).await.map(Answer::Done).map_err(|obstacle| obstacle.reason),
         }
     }
@@ -143,6 +145,7 @@ impl Scrubber {
             given_up_end: lost.end,
             vanished: reader.vanished(),
             log_end_offset: reader.log_end_offset(),
+            epochs: last_epochs(&reader),
             high_watermark,
             last_stable_offset: reader.last_stable_offset(high_watermark),
             first_dirty_offset: reader.first_dirty_offset(),

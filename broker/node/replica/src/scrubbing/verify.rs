@@ -414,18 +414,10 @@ impl<'a> Pass<'a> {
             if status.lost_from.is_some() {
                 let mut findings = Vec::new();
                 self.heal(vec![(broker, Job::Heal)], &mut findings).await;
-                let way_out = format!(
-                    ". To declare these records lost, run milena verify for the partition with --prefer {broker}"
-                );
-                let way_out = if self.partition.leader_epoch().is_some() && broker == self.scrubber.node.id {
-                    &*way_out
-                } else {
-                    ""
-                };
                 for finding in findings {
                     self.find(
                         Verdict::Damaged,
-                        format!("Broker {broker} has lost its oldest segments of this partition. {finding}{way_out}"),
+                        format!("Broker {broker} has lost its oldest segments of this partition. {finding}"),
                     );
                 }
             }

@@ -12,6 +12,7 @@ pub(super) mod outcome;
 pub(super) mod own;
 pub(super) mod partitions;
 pub(super) mod permission;
+mod recover_partitions;
 pub(super) mod refusals;
 pub(super) mod repeated_names;
 pub(super) mod served_on;

@@ -109,8 +109,8 @@ fn warn_of_missing_log_dir(node: &ReplicaNode) {
         target: "state.change.logger",
         "{count} partition(s) without a leader, such as {example}, were stored in a log dir that this broker cannot \
          find. That disk may have the last copies of their records. Stop the broker, mount the disk, and start the \
-         broker again. If the disk is permanently lost, start all other replicas, and then accept the loss of the \
-         disk's records with kafka-leader-election.sh --election-type unclean"
+         broker again. If the disk is permanently lost, start all other replicas, and then see what can be saved with \
+         milena recover-partitions"
     );
 }
 
@@ -133,7 +133,7 @@ fn warn_of_waiting(node: &ReplicaNode, reports: &[LogReport]) {
         target: "state.change.logger",
         "{count} partition(s) on this broker, such as {example}, are waiting for a leader. Their replicas on brokers \
          {offline:?} are offline, and may hold the only copies of some acknowledged records. Start these brokers with \
-         all their disks. To accept the loss of those records and elect the best available replicas, run \
-         kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --all-topic-partitions"
+         all their disks. If you cannot, see the way out that loses least with: milena recover-partitions \
+         --bootstrap-server HOST:PORT"
     );
 }

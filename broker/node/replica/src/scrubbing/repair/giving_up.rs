@@ -27,7 +27,10 @@ impl Scrubber {
         if self.host().integrity.of(target.place, |it| it.lost_head.is_empty() && !is_salvaged(it)) {
             return Ok(repairs);
         }
-        let (facts, ()) = self.decide(target, |situation| situation.may_give_up()).await?;
+
+        let state = self.partition_state(target.place).await.map_err(Failure::cheap)?;
+        let better = state.better_than_giving_up(self.node.id);
+        let (facts, ()) = self.decide(target, |situation| situation.may_give_up(better)).await?;
         if !self.node.image().features.records_integrity() {
             return Err(Failure::cheap(
                 "records cannot be declared lost at this milena.version, because other replicas that still have these \

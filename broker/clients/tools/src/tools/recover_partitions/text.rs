@@ -1,0 +1,152 @@
+//! What `milena recover-partitions` prints.
+
+use milena_client::recovery::{Condition, Difference, Replica, ReplicaLog, Response, Way, list_offsets};
+use milena_protocol::TopicPartition;
+
+use super::Waiting;
+
+pub(super) const CHANGED: &str =
+    "The situation has changed since that plan, so nothing was changed. The new plan is above.";
+
+/// A partition with its replicas, its plan, and the steps that only the operator can take.
+pub(super) fn details(Waiting { name, state, plan }: &Waiting) -> String {
+    let mut lines = vec![match state.leader {
+        Some(leader) => format!("{name} is led by broker {leader}."),
+        None => format!("{name} has no leader."),
+    }];
+    lines.extend(state.replicas.iter().map(replica));
+
+    lines.push(format!("Way out: {}.", plan.way));
+    if has_loss(plan.way) {
+        lines.push(format!("This {}.", plan.loss));
+    }
+    if !plan.start_first.is_empty() {
+        let brokers = plan.start_first.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+        lines.push(format!("If you can, first start broker {brokers} with all disks. That loses nothing."));
+    }
+    lines.extend(steps(name, plan.way));
+    lines.join("\n  ")
+}
+
+/// One line for a partition.
+pub(super) fn summary(Waiting { name, plan, .. }: &Waiting) -> String {
+    if has_loss(plan.way) {
+        format!("{name}: {}. This {}.", plan.way, plan.loss)
+    } else {
+        format!("{name}: {}.", plan.way)
+    }
+}
+
+/// The last lines of a run without `--yes`.
+pub(super) fn offer(waiting: usize, executable: &[&Waiting], id: &str) -> String {
+    let harmless = executable.iter().filter(|it| it.plan.loss.is_nothing()).count();
+    let counts = format!(
+        "Partitions: {waiting} waiting, {harmless} recoverable without a loss, {} recoverable with a possible loss.",
+        executable.len() - harmless
+    );
+    if executable.is_empty() {
+        return counts;
+    }
+    format!("{counts}\nNothing was changed. To recover them, repeat this command with: --yes --plan {id}")
+}
+
+/// What has become of a plan.
+pub(super) fn outcome(name: &TopicPartition, response: &Response) -> String {
+    match response {
+        Response::Done { steps, leader } => {
+            let end = match leader {
+                Some(leader) => format!("{name} is recovered, and broker {leader} leads it."),
+                None => format!("{name} has no leader yet. Run this command again."),
+            };
+            steps.iter().map(|step| format!("{name}: {step}")).chain([end]).collect::<Vec<_>>().join("\n")
+        }
+        Response::Changed(_, plan) => format!(
+            "{name} was left unchanged, because its situation has changed. The way out is now to {}. Run this command \
+             again.",
+            plan.way
+        ),
+        Response::Failed(reason) => format!("{name} was not recovered: {reason}"),
+        Response::Waiting(_) | Response::Running | Response::Planned(..) => {
+            format!("{name} was not recovered: the broker's response does not fit the request")
+        }
+    }
+}
+
+/// Whether the plan's loss says anything about this way.
+fn has_loss(way: Way) -> bool {
+    !matches!(way, Way::Wait | Way::AskAgain(_) | Way::StartBrokers | Way::Compare)
+}
+
+fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Option<String> {
+    let step = match way {
+        Way::Wait | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers => return None,
+        Way::AskAgain(id) => format!(
+            "If broker {id} runs an older release, upgrade it, or accept an unknown loss with: milena leader-election \
+             --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {partition}"
+        ),
+        Way::RepairOffline(id) => format!(
+            "Stop broker {id}, run \"milena repair LOG_DIR/{topic}-{partition} --yes\" on its machine, and start it \
+             again. Then run this command again."
+        ),
+        Way::StopLeader { leader, successor } => format!(
+            "Stop broker {leader}, run this command again, and start broker {leader} once broker {successor} leads."
+        ),
+        Way::Compare => format!(
+            "Print the records with milena dump-log (see docs/scrubbing.md), and then run: milena verify \
+             --bootstrap-server HOST:PORT --topic {topic} --partition {partition} --prefer BROKER"
+        ),
+        Way::RaiseVersion => {
+            "Run: milena features --bootstrap-server HOST:PORT upgrade --feature milena.version=7".to_owned()
+        }
+    };
+    Some(step)
+}
+
+fn replica(Replica { id, condition, .. }: &Replica) -> String {
+    let text = match condition {
+        Condition::Down => "down".to_owned(),
+        Condition::Silent => "no response".to_owned(),
+        Condition::Unreadable(reason) => format!("cannot be read: {reason}"),
+        Condition::WithoutLogDir => "its log dir is missing".to_owned(),
+        Condition::WithoutLog => "its log is missing".to_owned(),
+        Condition::Read(log) => format!("{}; {}", range(log), defects(log)),
+    };
+    format!("Broker {id}: {text}")
+}
+
+fn range(log: &ReplicaLog) -> String {
+    if log.offsets.is_empty() {
+        return format!("no records, log end offset {}", log.offsets.end);
+    }
+    let offsets = list_offsets(std::slice::from_ref(&log.offsets));
+    let epoch = log.last_epoch().map_or("unknown".to_owned(), |epoch| epoch.to_string());
+    format!("offsets {offsets}, last leader epoch {epoch}, high watermark {}", log.high_watermark)
+}
+
+fn defects(log: &ReplicaLog) -> String {
+    let mut defects = Vec::new();
+    if !log.is_online {
+        defects.push("offline".to_owned());
+    }
+    if !log.corrupt.is_empty() {
+        defects.push(format!("corrupt at the offsets {}", list_offsets(&log.corrupt)));
+    }
+    if !log.lost_head.is_empty() {
+        defects.push(format!("missing its oldest offsets {}", list_offsets(std::slice::from_ref(&log.lost_head))));
+    }
+    if log.stale.is_some() {
+        defects.push("may lack records that it has acknowledged".to_owned());
+    }
+    match log.difference {
+        Some(Difference::Undecided) => defects.push("differs from another replica".to_owned()),
+        Some(Difference::Diverged) => defects.push("has diverged from the leader".to_owned()),
+        None => {}
+    }
+
+    // Some obstacles only point to this command.
+    let obstacle = log.obstacle.as_ref().filter(|_| !log.is_complete());
+    if let Some(reason) = obstacle.and_then(|it| it.split(". To see the way").next()) {
+        defects.push(format!("not repaired yet, because {reason}"));
+    }
+    if defects.is_empty() { "no known defect".to_owned() } else { defects.join("; ") }
+}

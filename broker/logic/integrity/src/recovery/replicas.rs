@@ -1,0 +1,146 @@
+//! A partition and its replicas, as their brokers describe them.
+
+use std::ops::Range;
+
+use milena_protocol::{LeaderEpoch, Offset};
+use serde::{Deserialize, Serialize};
+
+use crate::peer::Epochs;
+use crate::state::{Difference, Stale};
+
+/// All that a plan depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionState {
+    /// The leader's broker.
+    pub leader: Option<i32>,
+    /// The last leader of a partition that has none.
+    pub last_leader: Option<i32>,
+    /// The partition's leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// Whether `milena.version` allows to declare records lost.
+    pub may_declare_lost: bool,
+    /// In the order of the assignment.
+    pub replicas: Vec<Replica>,
+}
+
+/// One replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replica {
+    /// Its broker.
+    pub id: i32,
+    /// Whether a clean election may choose it.
+    pub is_electable: bool,
+    /// Whether it was in sync or eligible when the last record was committed.
+    pub had_all_committed: bool,
+    /// What its broker says.
+    pub condition: Condition,
+}
+
+/// What is known of a replica's log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Condition {
+    /// Its broker is fenced or stopping.
+    Down,
+    /// Its broker counts as running, but has not responded. It may run an older release.
+    Silent,
+    /// Its broker runs, and cannot read the log for this reason.
+    Unreadable(String),
+    /// Its broker misses the log dir, which may only be unmounted.
+    WithoutLogDir,
+    /// The log dir is there, and the log is not.
+    WithoutLog,
+    /// Its broker has read the log.
+    Read(ReplicaLog),
+}
+
+/// A log that its broker can read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaLog {
+    /// From its first record to its end.
+    pub offsets: Range<Offset>,
+    /// Its last known high watermark.
+    pub high_watermark: Offset,
+    /// Its last leader epochs.
+    pub epochs: Epochs,
+    /// Whether it can lead. Corruption takes a replica offline.
+    pub is_online: bool,
+    /// Whether it is compacted, or was at some time.
+    pub is_compacted: bool,
+    /// The offsets of its corrupt or missing batches, in order.
+    pub corrupt: Vec<Range<Offset>>,
+    /// The offsets of its lost oldest segments.
+    pub lost_head: Range<Offset>,
+    /// Why it may lack records that the replica has acknowledged.
+    pub stale: Option<Stale>,
+    /// Whether the replica has synced before each acknowledgement.
+    pub is_synced: bool,
+    /// How it differs from the logs of its peers.
+    pub difference: Option<Difference>,
+    /// Why its last repair has failed. `None` until one has.
+    pub obstacle: Option<String>,
+}
+
+impl PartitionState {
+    /// The replicas whose logs were read.
+    pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = (&Replica, &ReplicaLog)> {
+        self.replicas.iter().filter_map(|replica| match &replica.condition {
+            Condition::Read(log) => Some((replica, log)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn log_of(&self, id: i32) -> Option<&ReplicaLog> {
+        self.logs().find(|(replica, _)| replica.id == id).map(|(_, log)| log)
+    }
+
+    /// The logs that had all committed records, as far as the metadata can tell. Restored metadata may be older than the logs.
+    pub(super) fn trusted_logs(&self) -> impl Iterator<Item = (&Replica, &ReplicaLog)> {
+        let has_older_metadata = self.logs().any(|(_, log)| log.stale == Some(Stale::OlderMetadata));
+        self.logs()
+            .filter(move |(replica, log)| replica.had_all_committed && log.stale.is_none() && !has_older_metadata)
+    }
+
+    /// The brokers whose replicas may have records, but cannot be read.
+    pub(super) fn absent(&self) -> Vec<i32> {
+        let is_absent = |replica: &&Replica| !matches!(replica.condition, Condition::Read(_) | Condition::WithoutLog);
+        self.replicas.iter().filter(is_absent).map(|replica| replica.id).collect()
+    }
+}
+
+impl ReplicaLog {
+    /// Whether it has no known defect.
+    pub fn is_complete(&self) -> bool {
+        self.is_online && self.corrupt.is_empty() && self.lost_head.is_empty() && self.difference.is_none()
+    }
+
+    /// The leader epoch of its last record.
+    pub fn last_epoch(&self) -> Option<LeaderEpoch> {
+        self.epochs.before(self.offsets.end).map(|(epoch, _)| epoch)
+    }
+
+    /// The offset up to which both logs have the same history. Epochs that are unknown never count as equal.
+    pub(super) fn shared_end(&self, other: &ReplicaLog) -> Offset {
+        if std::ptr::eq(self, other) {
+            return self.offsets.end;
+        }
+
+        // One of the logs has no records below this offset, so there is nothing to compare.
+        let start = self.offsets.start.max(other.offsets.start);
+        let mut end = self.offsets.end.min(other.offsets.end);
+        while end > start {
+            match (self.epochs.before(end), other.epochs.before(end)) {
+                (Some((own, _)), Some((others, _))) if own == others => break,
+                (Some((_, own_start)), Some((_, others_start))) => end = own_start.max(others_start),
+                _ => end = start,
+            }
+        }
+        end
+    }
+
+    /// Whether this log has intact batches for these offsets of `other`.
+    pub(super) fn has_intact(&self, offsets: &Range<Offset>, other: &ReplicaLog) -> bool {
+        let is_corrupt = self.corrupt.iter().any(|it| it.start < offsets.end && offsets.start < it.end);
+        self.offsets.start <= offsets.start && offsets.end <= self.shared_end(other) && !is_corrupt
+    }
+}

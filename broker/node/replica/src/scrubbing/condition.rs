@@ -1,0 +1,111 @@
+//! What a replica says of its log for the plan of a recovery.
+
+use std::iter::successors;
+use std::sync::Arc;
+
+use milena_integrity::recovery::{Condition, ReplicaLog};
+use milena_integrity::{Epochs, Stale};
+use milena_protocol::{LeaderEpoch, TopicPartition};
+use milena_storage::LogReader;
+
+use super::api::Urgency;
+use super::scrubber::Scrubber;
+use crate::replica::integrity::Findings;
+use crate::store_access::Place;
+
+/// Maximum leader epochs in a response.
+const EPOCHS_MAX: usize = 64;
+
+impl Scrubber {
+    /// Describes this broker's replica. Cancel-safe.
+    pub(super) async fn condition(&self, place: Place) -> Condition {
+        let findings = self.host().integrity.get(place);
+        let opened = match (findings.refused_in, self.node.replicas.hosted(place)) {
+            (Some(log_dir), _) => self.refused_log(place, log_dir).await,
+            (None, Some(partition)) if partition.progress().hangs() => Err("its log dir is not responding".to_owned()),
+            (None, Some(partition)) if partition.is_offline() && !findings.is_offline => {
+                Err("its log dir has failed, or the replica is offline for another reason".to_owned())
+            }
+            (None, Some(partition)) => {
+                let reader = partition.shared_reader();
+                let log = ReplicaLog {
+                    offsets: reader.log_start_offset()..reader.log_end_offset(),
+                    high_watermark: partition.high_watermark(),
+                    is_online: !partition.is_offline(),
+                    is_synced: partition.is_marked_synced(),
+                    ..ReplicaLog::default()
+                };
+                Ok((reader, log))
+            }
+            (None, None) => match findings.integrity.stale {
+                Some(Stale::LostLog) => return Condition::WithoutLog,
+                Some(Stale::LostLogDir) => return Condition::WithoutLogDir,
+                Some(Stale::Renamed) => Err("its directory may have been renamed".to_owned()),
+                _ => Err("its log is not open, or is in an offline log dir".to_owned()),
+            },
+        };
+
+        let described = match opened {
+            Ok((reader, log)) => self.add_findings(reader, log, findings).await,
+            Err(reason) => Err(reason),
+        };
+        described.map_or_else(Condition::Unreadable, Condition::Read)
+    }
+
+    /// A log that is too corrupt to be opened. The checkpoints have its high watermark, and a lower bound of its end.
+    async fn refused_log(&self, place: Place, log_dir: usize) -> Result<(Arc<LogReader>, ReplicaLog), String> {
+        let replicas = Arc::clone(&self.node.replicas);
+        let read = crate::env::spawn_blocking(move || replicas.read_refused(place, log_dir)).await;
+        let (reader, recovery_point) = read.map_err(|error| error.to_string())??;
+        let reader = Arc::new(reader);
+
+        let surveyed = Arc::clone(&reader);
+        let sound_end = self.reading.run(Urgency::Now, move |pace| surveyed.sound_end(pace)).await;
+        let sound_end = sound_end.map_err(|error| error.to_string())?;
+
+        let topic = Arc::clone(&self.node.image().topics.by_id(place.0).ok_or("its topic was deleted")?.name);
+        let name = TopicPartition { topic, partition: place.1 };
+        let high_watermark = self.node.replicas.directories().stored_high_watermark(log_dir, &name);
+        let offsets = reader.log_start_offset()..sound_end.max(recovery_point);
+        Ok((reader, ReplicaLog { offsets, high_watermark, ..ReplicaLog::default() }))
+    }
+
+    /// Reads the corrupt segments, because a plan depends on which of their batches are lost.
+    async fn add_findings(
+        &self,
+        reader: Arc<LogReader>,
+        log: ReplicaLog,
+        Findings { integrity, obstacle, .. }: Findings,
+    ) -> Result<ReplicaLog, String> {
+        let mut corrupt = Vec::new();
+        for base_offset in integrity.corrupt.into_keys() {
+            let reader = Arc::clone(&reader);
+            let end = log.offsets.end;
+            let lost = self.reading.run(Urgency::Now, move |pace| reader.lost_in_segment(base_offset, end, pace));
+            corrupt.extend(lost.await.map_err(|error| error.to_string())?);
+        }
+        corrupt.dedup();
+
+        Ok(ReplicaLog {
+            epochs: last_epochs(&reader),
+            is_compacted: reader.is_compacted(),
+            corrupt,
+            lost_head: integrity.lost_head,
+            stale: integrity.stale,
+            difference: integrity.difference,
+            obstacle,
+            ..log
+        })
+    }
+}
+
+pub(super) fn last_epochs(reader: &LogReader) -> Epochs {
+    let with_start = |epoch: LeaderEpoch| {
+        let previous = reader.end_offset_for_epoch(epoch - 1);
+        (epoch, previous.map_or(reader.log_start_offset(), |previous| previous.end_offset))
+    };
+    let epochs = successors(reader.latest_epoch().map(with_start), |(_, start_offset)| {
+        reader.epoch_for_offset(start_offset - 1).map(with_start)
+    });
+    Epochs(epochs.take(EPOCHS_MAX).collect())
+}

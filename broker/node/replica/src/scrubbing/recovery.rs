@@ -1,0 +1,206 @@
+//! Serves `milena recover-partitions`: asks the replicas of a partition, lets [`PartitionState::plan`] decide, and takes its steps.
+//!
+//! A plan runs only while it is still the partition's plan. The controller checks an election again, and a replica its own loss.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+use milena_integrity::Stale;
+use milena_integrity::recovery::api::{Request, Response};
+use milena_integrity::recovery::{Condition, PartitionState, Plan, Replica, Way};
+use milena_metadata::PartitionRegistration;
+use milena_metadata::planned_election::PlannedElection;
+use milena_protocol::TopicPartition;
+use tokio::time::{Instant, sleep};
+
+use super::api::{Answer, Job};
+use super::scrubber::Scrubber;
+use crate::store_access::Place;
+
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a replica may take to come back online after it has declared records lost.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(20);
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
+
+impl Scrubber {
+    /// Responds to a client's RecoverPartitions. Cancel-safe.
+    ///
+    /// # Errors
+    /// Kafka's code, and a message.
+    pub async fn recover_for_client(self: &Arc<Self>, request: Request) -> Result<Response, (ResponseError, String)> {
+        self.require_plans().map_err(|message| (ResponseError::UnsupportedVersion, message.to_owned()))?;
+        let Request::Partition { id, topic, partition, execute } = request else {
+            return Ok(Response::Waiting(self.waiting_partitions()));
+        };
+
+        let image = self.node.image();
+        let Some(found) = image.topics.by_name(&topic).filter(|it| it.partitions.contains_key(&partition)) else {
+            return Err((ResponseError::UnknownTopicOrPartition, format!("{topic}-{partition} does not exist.")));
+        };
+        let place = (found.id, partition);
+        let name = TopicPartition { topic: Arc::clone(&found.name), partition };
+
+        let this = Arc::clone(self);
+        let work = async move { this.recover(place, &name, execute).await.unwrap_or_else(Response::Failed) };
+        let response = self.recoveries.wait(id, Box::pin(work)).await;
+        let response = response.map_err(|busy| (ResponseError::RequestTimedOut, busy.to_string()))?;
+        Ok(response.unwrap_or(Response::Running))
+    }
+
+    fn require_plans(&self) -> Result<(), &'static str> {
+        if self.node.image().is_joined {
+            return Err(
+                "Partitions cannot be recovered this way under Apache Kafka's controllers. Compare the logs, and \
+                run kafka-leader-election.sh --election-type unclean, as docs/joining.md describes.",
+            );
+        }
+        if !self.is_enabled() {
+            return Err(
+                "The brokers cannot compare their replicas below milena.version 5. Raise it with: milena features \
+                upgrade --feature milena.version=7. Or accept an unknown loss, and run kafka-leader-election.sh \
+                --election-type unclean.",
+            );
+        }
+        Ok(())
+    }
+
+    fn waiting_partitions(&self) -> Vec<(String, Vec<i32>)> {
+        let is_waiting = |it: &PartitionRegistration| !it.has_leader() || !it.integrity.incomplete.is_empty();
+        let mut topics = Vec::new();
+        for topic in self.node.image().topics.iter() {
+            let waiting = topic.partitions.iter().filter(|(_, partition)| is_waiting(partition));
+            let indexes: Vec<i32> = waiting.map(|(index, _)| *index).collect();
+            if !indexes.is_empty() {
+                topics.push((topic.name.to_string(), indexes));
+            }
+        }
+        topics
+    }
+
+    /// Asks all running brokers of a partition for their replicas.
+    pub(super) async fn partition_state(self: &Arc<Self>, place: Place) -> Result<PartitionState, String> {
+        let image = self.node.image();
+        let partition = image.topics.partition_by_id(place.0, place.1).ok_or("the topic was deleted")?;
+        let replica = async |id: i32| {
+            let mut condition =
+                if image.brokers.is_active(id) { self.condition_of(id, place).await } else { Condition::Down };
+            // A new replica may have a log from an earlier assignment.
+            if let Condition::Read(log) = &mut condition
+                && partition.is_newcomer(id)
+            {
+                log.stale.get_or_insert(Stale::Unconfirmed);
+            }
+
+            // An added replica is also remembered if it has left the ISR long ago.
+            let was_in_sync = partition.counts_on(id) && !partition.adding_replicas.contains(&id);
+            Replica {
+                id,
+                is_electable: if partition.isr.is_empty() { &partition.elr } else { &partition.isr }.contains(&id),
+                had_all_committed: was_in_sync || partition.last_known_leader() == Some(id),
+                condition,
+            }
+        };
+
+        Ok(PartitionState {
+            leader: partition.has_leader().then_some(partition.leader),
+            last_leader: partition.last_known_leader(),
+            leader_epoch: partition.leader_epoch,
+            may_declare_lost: image.features.records_integrity(),
+            replicas: join_all(partition.replicas.iter().map(|id| replica(*id))).await,
+        })
+    }
+
+    async fn condition_of(self: &Arc<Self>, broker: i32, place: Place) -> Condition {
+        if broker == self.node.id {
+            return self.condition(place).await;
+        }
+        match self.run_job(broker, place, Job::Describe).await {
+            Ok(Answer::Condition(condition)) => condition,
+            _ => Condition::Silent,
+        }
+    }
+
+    async fn recover(
+        self: &Arc<Self>,
+        place: Place,
+        name: &TopicPartition,
+        execute: Option<Plan>,
+    ) -> Result<Response, String> {
+        let state = self.partition_state(place).await?;
+        let plan = state.plan();
+        let Some(accepted) = execute else { return Ok(Response::Planned(state, plan)) };
+        if plan != accepted {
+            return Ok(Response::Changed(state, plan));
+        }
+
+        let steps = match plan.way {
+            Way::Elect(leader) => vec![self.elect(name, &plan, leader).await?],
+            Way::DeclareLost(broker) => {
+                let mut steps = self.declare_lost(place, broker).await?;
+                steps.extend(self.elect_after_loss(place, name, &plan, broker).await);
+                steps
+            }
+            way => return Err(format!("only the operator can take this way out: {way}")),
+        };
+
+        let image = self.node.image();
+        let partition = image.topics.partition_by_id(place.0, place.1).filter(|it| it.has_leader());
+        Ok(Response::Done { steps, leader: partition.map(|it| it.leader) })
+    }
+
+    async fn elect(&self, name: &TopicPartition, plan: &Plan, leader: i32) -> Result<String, String> {
+        let election = PlannedElection { leader_epoch: plan.leader_epoch, leader };
+        let request = election.request(&name.topic, name.partition, ELECTION_TIMEOUT.as_millis() as i32);
+        let response = Box::pin(self.node.submit(request, ELECTION_TIMEOUT)).await;
+        let response = response.map_err(|error| format!("the controller has not confirmed the election: {error}"))?;
+
+        let mut rows = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+        match rows.find(|row| row.error_code != 0) {
+            Some(row) => {
+                let reason = row.error_message.as_deref().unwrap_or("no reason was given");
+                Err(format!("the controller has refused the election: {reason}"))
+            }
+            None => Ok("The controller has run an unclean election.".to_owned()),
+        }
+    }
+
+    async fn declare_lost(self: &Arc<Self>, place: Place, broker: i32) -> Result<Vec<String>, String> {
+        match self.run_job(broker, place, Job::GiveUp).await? {
+            Answer::Done(steps) => Ok(steps),
+            _ => Err(format!("broker {broker} did not say which records it has declared lost")),
+        }
+    }
+
+    /// Waits for a leader. Elects `broker` if that loses no more than the operator has accepted.
+    async fn elect_after_loss(
+        self: &Arc<Self>,
+        place: Place,
+        name: &TopicPartition,
+        accepted: &Plan,
+        broker: i32,
+    ) -> Option<String> {
+        let deadline = Instant::now() + RETURN_TIMEOUT;
+        while Instant::now() < deadline {
+            let state = self.partition_state(place).await.ok()?;
+            let is_back =
+                |it: &Replica| it.id == broker && matches!(&it.condition, Condition::Read(log) if log.is_online);
+            if state.replicas.iter().any(is_back) {
+                if state.leader.is_some() {
+                    return None;
+                }
+
+                let plan = state.plan();
+                if plan.way == Way::Elect(broker)
+                    && accepted.loss.covers(&plan.loss)
+                    && let Ok(step) = self.elect(name, &plan, broker).await
+                {
+                    return Some(step);
+                }
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+        None
+    }
+}
