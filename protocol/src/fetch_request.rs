@@ -28,6 +28,8 @@ const LANE: u32 = 0x4D51;
 const STREAM: u32 = 0x4D54;
 /// The tag of [`Replica::idle_wait_ms`].
 const IDLE_WAIT: u32 = 0x4D55;
+/// The tag of [`Replica::is_mirror`].
+pub const IS_MIRROR: u32 = 0x4D56;
 
 /// The fewest bytes of a topic and of a partition.
 const TOPIC_BYTES: usize = 3;
@@ -75,6 +77,8 @@ pub struct Replica {
     pub lane: Lane,
     /// How long the answer may wait while the leader has nothing at all to tell. With 0, `max_wait_ms` applies.
     pub idle_wait_ms: i32,
+    /// Whether this consumer is a mirror. Only a mirror is told which offsets are lost.
+    pub is_mirror: bool,
 }
 
 /// One of the fetchers that a follower has for a leader (`num.replica.fetchers`).
@@ -167,6 +171,7 @@ impl Replica {
         keeps_waiting: false,
         lane: Lane::ONLY,
         idle_wait_ms: 0,
+        is_mirror: false,
     };
 
     fn read_tag(&mut self, tag: u32, field: &mut Reader<'_>, version: i16) -> Result<(), WireError> {
@@ -177,6 +182,7 @@ impl Replica {
             SERVES_CONSUMERS => self.serves_consumers = true,
             PROOF => self.incarnation_id = Uuid::from_slice(field.take(field.remaining())?).ok(),
             KEEPS_WAITING => self.keeps_waiting = true,
+            IS_MIRROR => self.is_mirror = true,
             IDLE_WAIT => self.idle_wait_ms = field.int32().unwrap_or(0),
             LANE => {
                 if let Ok(&[index, count]) = field.take(2) {
@@ -228,7 +234,8 @@ impl FetchRequest {
         put_topics(body, &self.forgotten, |body, index| body.put_i32(*index));
         body.put_u8(1);
 
-        let Replica { id, epoch, incarnation_id, serves_consumers, keeps_waiting, lane, idle_wait_ms } = self.replica;
+        let Replica { id, epoch, incarnation_id, serves_consumers, keeps_waiting, lane, idle_wait_ms, .. } =
+            self.replica;
         let mut state = [0; 13];
         state[..4].copy_from_slice(&id.to_be_bytes());
         state[4..12].copy_from_slice(&epoch.to_be_bytes());

@@ -9,6 +9,7 @@
 //! fields; that their records may need another message format is the caller's concern.
 //! Source: `common/message/FetchResponse.json`. The tests compare with the bytes of the `kafka-protocol` crate.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
@@ -41,6 +42,8 @@ pub const READ_FOR: u32 = 0x4D52;
 pub const GAP_END: u32 = 0x4D53;
 /// The tag of [`PartitionResponse::next_row`]; Kafka has no such field.
 pub const NEXT_ROW: u32 = 0x4D54;
+/// The tag of [`PartitionResponse::lost`]; Kafka has no such field.
+pub const LOST: u32 = 0x4D56;
 
 /// An answer to Fetch. Fields that a version does not have are left out silently.
 #[derive(Clone, Debug, Default)]
@@ -97,6 +100,8 @@ pub struct PartitionResponse {
     pub gap_end: Offset,
     /// For Milena's followers (v12+): another row follows without a further fetch.
     pub next_row: Option<NextRow>,
+    /// For Milena's mirrors (v12+): covers the offsets that were lost, and not deleted. An empty range is left out.
+    pub lost: Range<Offset>,
     /// Aborted transactions among the records (v4+): null for read_uncommitted, a list for read_committed.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Where the consumer should read instead (v11+), -1 for here.
@@ -133,6 +138,7 @@ impl PartitionResponse {
             read_for: None,
             gap_end: 0,
             next_row: None,
+            lost: 0..0,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Vec::new(),
@@ -410,6 +416,7 @@ struct PartitionTags {
     read_for: Option<EpochEndOffset>,
     gap_end: Option<Offset>,
     next_row: Option<NextRow>,
+    lost: Range<Offset>,
 }
 
 impl PartitionTags {
@@ -423,6 +430,7 @@ impl PartitionTags {
             read_for: partition.read_for,
             gap_end: Some(partition.gap_end).filter(|offset| *offset > 0),
             next_row: partition.next_row,
+            lost: partition.lost.clone(),
         }
     }
 
@@ -434,7 +442,8 @@ impl PartitionTags {
             + u8::from(self.keeps_waiting)
             + u8::from(self.read_for.is_some())
             + u8::from(self.gap_end.is_some())
-            + u8::from(self.next_row.is_some());
+            + u8::from(self.next_row.is_some())
+            + u8::from(!self.lost.is_empty());
         head.put_u8(count);
         // Each: tag, size, the struct, its own empty tagged fields.
         if let Some(tag) = self.diverging_epoch {
@@ -481,6 +490,12 @@ impl PartitionTags {
             head.put_i32(tag.stream);
             head.put_i32(tag.last_fetched_epoch);
             head.put_i64(tag.fetch_offset);
+        }
+        if !self.lost.is_empty() {
+            put_uvarint(head, LOST);
+            head.put_u8(16);
+            head.put_i64(self.lost.start);
+            head.put_i64(self.lost.end);
         }
     }
 }

@@ -146,8 +146,9 @@ fn merge_topic(mut views: Vec<Topic>) -> Option<Topic> {
 fn merge_partition(views: Vec<Partition>) -> Option<Partition> {
     let stop_offset = views.iter().find_map(|view| view.stop_offset);
     let parting = views.iter().find_map(|view| view.parting);
+    let lost = views.iter().find_map(|view| view.lost);
     let best = views.into_iter().max_by_key(|view| view.progress.as_ref().map(|it| (it.end, it.source_end)))?;
-    Some(Partition { stop_offset, parting, ..best })
+    Some(Partition { stop_offset, parting, lost, ..best })
 }
 
 #[cfg(test)]

@@ -200,6 +200,9 @@ pub struct Partition {
     pub parting: Option<Parting>,
     /// For a diverged topic: the source has the records below this offset, except for their open transactions.
     pub own_from: Option<i64>,
+    /// The first and the last of the offsets that are recorded as lost, in the source or in this cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost: Option<(i64, i64)>,
 }
 
 /// Where and when a stopped partition has left its source.

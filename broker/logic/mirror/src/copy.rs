@@ -9,11 +9,14 @@ mod answers;
 mod batches;
 mod duties;
 mod lag;
+mod losses;
 mod past;
 mod routing;
 mod session;
 #[cfg(test)]
 mod tests;
+
+use std::ops::Range;
 
 use milena_metadata::mirror::{MirrorState, MirroredPartition, Reached};
 use milena_protocol::types::NO_LEADER_EPOCH;
@@ -22,6 +25,7 @@ use uuid::Uuid;
 
 pub use answers::{Answer, Append};
 pub use duties::{Chore, Notice};
+pub use losses::Quarantine;
 pub use past::Cleanup;
 pub use routing::{Listing, Listings, Need, Route};
 pub use session::{Limits, Session, Wanted};
@@ -60,6 +64,8 @@ pub struct Terms {
     pub stored: MirroredPartition,
     /// This cluster's configs. They stand for those of the source until these are read.
     pub cleanup: Cleanup,
+    /// Whether records that the source has lost can be quarantined.
+    pub quarantine: Quarantine,
 }
 
 /// Our log.
@@ -119,6 +125,10 @@ pub struct PartitionCopy {
     last_epoch: Option<(LeaderEpoch, Offset)>,
     /// The log start to follow.
     source_start: Offset,
+    /// Covers the offsets that the source has declared lost.
+    source_lost: Range<Offset>,
+    /// The value of `source_lost` at the last warning.
+    warned_lost: Range<Offset>,
     gap: Option<Gap>,
     lag: Lag,
     past: Past,
@@ -199,6 +209,8 @@ impl PartitionCopy {
             is_new: local.end == 0,
             last_epoch: None,
             source_start: 0,
+            source_lost: 0..0,
+            warned_lost: 0..0,
             gap: None,
             lag: Lag::default(),
             past: Past::default(),

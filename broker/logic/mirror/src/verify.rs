@@ -25,6 +25,8 @@ pub enum Finding {
     NotSeen(String),
     /// The user may not see it, and a mirror needs no right to.
     Hidden(String),
+    /// Records were declared lost. They cannot be compared.
+    Lost(String),
     /// The clusters differ, as they should.
     Note(String),
 }

@@ -1,11 +1,22 @@
 //! Moves the log start of a mirrored partition. The start of a tiered log is in the metadata, so this needs the node.
+//!
+//! Records that the source has lost are quarantined, not deleted. The mirror first records the loss in this cluster's metadata, so
+//! every replica knows it before the log start moves.
 
+use std::ops::Range;
+use std::time::Duration;
+
+use milena_metadata::integrity::{IntegrityReport, common, cover};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{MIRRORED_OFFSET_MAX, Reason};
+use uuid::Uuid;
 
 use crate::node::ReplicaNode;
 use crate::replica::partition::{Partition, PartitionError, Refusal};
 use crate::tiering::{commit_start, raise_start};
+
+/// How long the controller may take to record a loss.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Lets a log without records start and end at `base_offset`: the source's log start, or the first offset of the batch that holds
 /// it. A compressed message of format 0 or 1 names only its last offset. Cancel-safe; a tiered log waits for the controller.
@@ -52,7 +63,34 @@ pub async fn follow_source_start(
         let start = (start, partition.epoch_at(start));
         return Box::pin(raise_start(node, partition, leader_epoch, start, Reason::SourceStart)).await;
     }
+
+    let (topic_id, index) = partition.place();
+    let lost = common(&lost_offsets(node, topic_id, index), &(partition.log_start_offset()..start));
+    if !lost.is_empty() {
+        partition.quarantine_mirrored(leader_epoch, lost.end, node.now(), Reason::SourceStart).await?;
+    }
     partition.delete_records(start, Reason::SourceStart).await.map(drop)
+}
+
+/// Covers the offsets of a partition that are declared lost. Below `milena.version` 7, only the broker that declared them knows them.
+pub fn lost_offsets(node: &ReplicaNode, topic_id: Uuid, index: i32) -> Range<Offset> {
+    let host = node.replicas.host();
+    let given_up = host.integrity.of((topic_id, index), |it| it.given_up.clone());
+    match host.newest_image().topics.partition_by_id(topic_id, index) {
+        Some(registration) => cover(&registration.integrity.lost, &given_up),
+        None => given_up,
+    }
+}
+
+/// Asks the controller to record offsets that the source has lost. The caller repeats this until the metadata has them.
+/// The record raises the leader epoch, which fences followers that do not know the loss yet.
+pub async fn record_source_loss(node: &ReplicaNode, partition: &Partition, lost: Range<Offset>) {
+    let Some(registration) = node.replicas.registration(partition) else { return };
+    let (topic_id, partition_id) = partition.place();
+    let is_complete = !registration.integrity.incomplete.contains(&node.id);
+
+    let report = IntegrityReport { topic_id, partition_id, is_complete, lost };
+    _ = node.submit((0, IntegrityReport::request(node.id, node.broker_epoch, &[report])), RECORD_TIMEOUT).await;
 }
 
 fn is_tiered(node: &ReplicaNode, partition: &Partition) -> bool {

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use milena_metadata::integrity::{common, cover};
 use milena_metadata::mirror::Reached;
 use milena_protocol::{LeaderEpoch, Offset};
 
@@ -27,6 +28,8 @@ pub enum Answer {
         start: Offset,
         /// Its high watermark. The records may reach beyond it.
         end: Offset,
+        /// Covers the offsets that it has declared lost. Only a Milena source reports them.
+        lost: Range<Offset>,
         /// Whether the answer has no records of any partition, and no quota has held it back.
         is_idle: bool,
     },
@@ -85,7 +88,8 @@ impl PartitionCopy {
             return None;
         }
         match (answer, ask.fetch) {
-            (Answer::Records { records, start, end, is_idle }, Some(fetch)) if end >= 0 => {
+            (Answer::Records { records, start, end, lost, is_idle }, Some(fetch)) if end >= 0 => {
+                self.source_lost = cover(&self.source_lost, &lost);
                 let served = Served { ask, fetch, records, start, end, is_idle, local, now };
                 return self.on_served(&served, last_batch).unwrap_or_else(|error| {
                     self.start_over(format!("the batches at offset {} cannot be read: {error}", fetch.offset), now);
@@ -193,7 +197,8 @@ impl PartitionCopy {
             }
             if at > local.end && !(self.is_new && local.is_empty()) {
                 let (from, to) = (local.end, at - 1);
-                self.fail(format!("the source has deleted the offsets {from} to {to} before they were copied"));
+                let verb = if common(&self.source_lost, &(from..at)).is_empty() { "deleted" } else { "lost" };
+                self.fail(format!("the source has {verb} the offsets {from} to {to} before they were copied"));
                 return Ok(None);
             }
             self.enter(Phase::Fetching);

@@ -1,5 +1,7 @@
 //! What a copy does besides asking the source: work on our own log, reports to the controller, and what operators see.
 
+use std::ops::Range;
+
 use bytes::BytesMut;
 use milena_metadata::mirror::{Finding, MirrorState, Parting, Reached};
 use milena_protocol::{LeaderEpoch, Offset};
@@ -24,6 +26,8 @@ const WHO_WROTE_PAUSE_MS: i64 = 10_000;
 pub enum Chore {
     /// Raise the log start to this offset.
     FollowStart(Offset),
+    /// Record in this cluster's metadata that the source has lost these offsets.
+    RecordLoss(Range<Offset>),
     /// End the copy.
     Close {
         /// A batch to append first at this log end. It closes the gap before the source's end.
@@ -46,7 +50,11 @@ impl PartitionCopy {
     /// The next work on our log. Call it regularly, but not while a chore is under way.
     pub fn chore(&mut self, local: Local, now: Now) -> Option<Chore> {
         self.lag.on_committed(self.committed_up_to(local), local.high_watermark);
-        let start = self.source_start.min(local.high_watermark);
+        if let Some(lost) = self.loss_to_record(local) {
+            return Some(Chore::RecordLoss(lost));
+        }
+
+        let start = self.start_to_follow(local).min(local.high_watermark);
         if start > local.start {
             // The next answer reports the log start again.
             // Clearing it keeps a log start that cannot move from blocking the cut-over.
@@ -229,7 +237,7 @@ impl PartitionCopy {
                  catch up. A higher delete.retention.ms at the source helps only after the copy has caught up"
             )
         });
-        let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).collect();
+        let troubles: Vec<String> = known.trouble.iter().cloned().chain(threat).chain(self.held_start(local)).collect();
         Progress {
             lag_records,
             lag_ms: lag_records.and_then(|lag| if lag == 0 { Some(0) } else { age_ms }),

@@ -4,15 +4,19 @@
 //! records to the end of its session. If it grants no session, the requests do the same.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
+use milena_protocol::fetch_request::IS_MIRROR;
+use milena_protocol::fetch_response::LOST;
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
 use uuid::Uuid;
@@ -60,8 +64,8 @@ enum Topic {
 struct Entry {
     /// The leader epoch, the offset and the last fetched epoch.
     sent: Option<(LeaderEpoch, Offset, LeaderEpoch)>,
-    /// The log start and the high watermark of its last row.
-    told: Option<(Offset, Offset)>,
+    /// The log start, the high watermark and the lost offsets of its last row.
+    told: Option<(Offset, Offset, Range<Offset>)>,
     /// The last round that wanted it, and its place among the questions of that round.
     wanted: (u64, usize),
     /// The last round in which it had records.
@@ -154,7 +158,8 @@ impl Session {
             .with_session_id(self.id)
             .with_session_epoch(self.epoch)
             .with_topics(topics.collect())
-            .with_forgotten_topics_data(forgotten.collect());
+            .with_forgotten_topics_data(forgotten.collect())
+            .with_unknown_tagged_field(IS_MIRROR.cast_signed(), Bytes::new());
         (request, version)
     }
 
@@ -178,8 +183,9 @@ impl Session {
             let key = if self.by_id { Topic::Id(topic.topic_id) } else { Topic::Name(topic.topic.0.as_str().into()) };
             for row in topic.partitions {
                 let Some(entry) = self.entries.get_mut(&(key.clone(), row.partition_index)) else { continue };
+                let lost = lost_offsets(&row).unwrap_or(0..0);
                 let (start, end, records) = (row.log_start_offset, row.high_watermark, row.records.unwrap_or_default());
-                entry.told = (row.error_code == 0).then_some((start, end));
+                entry.told = (row.error_code == 0).then_some((start, end, lost.clone()));
                 if !records.is_empty() {
                     entry.served_in = self.round;
                 }
@@ -188,13 +194,21 @@ impl Session {
                 } else if row.diverging_epoch.end_offset >= 0 {
                     Answer::Diverging(row.diverging_epoch.end_offset)
                 } else {
-                    Answer::Records { records, start, end, is_idle }
+                    Answer::Records { records, start, end, lost, is_idle }
                 });
             }
         }
         for entry in self.entries.values() {
-            if let Some((start, end)) = entry.told.filter(|_| omits_only_the_unchanged) {
-                answers[entry.wanted.1].get_or_insert(Answer::Records { records: Bytes::new(), start, end, is_idle });
+            if let Some((start, end, lost)) = entry.told.clone()
+                && omits_only_the_unchanged
+            {
+                answers[entry.wanted.1].get_or_insert(Answer::Records {
+                    records: Bytes::new(),
+                    start,
+                    end,
+                    lost,
+                    is_idle,
+                });
             }
         }
 
@@ -260,6 +274,11 @@ impl Topic {
             Self::Name(name) => (topic_name(name), Uuid::nil()),
         }
     }
+}
+
+fn lost_offsets(row: &PartitionData) -> Option<Range<Offset>> {
+    let mut field = &row.unknown_tagged_fields.get(&LOST.cast_signed())?[..];
+    Some(field.try_get_i64().ok()?..field.try_get_i64().ok()?)
 }
 
 fn topic_name(name: &str) -> TopicName {

@@ -3,7 +3,10 @@
 mod ending;
 mod gaps;
 mod history;
+mod losses;
 mod requests;
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -14,7 +17,7 @@ use milena_protocol::records::BatchBuilder;
 use uuid::Uuid;
 
 use super::batches::{Batch, walk};
-use super::{Answer, Ask, Chore, Cleanup, Listing, Local, Need, Notice, Now, PartitionCopy, Route, Terms};
+use super::{Answer, Ask, Chore, Cleanup, Listing, Local, Need, Notice, Now, PartitionCopy, Quarantine, Route, Terms};
 use crate::api::Progress;
 
 const SOURCE_ID: Uuid = Uuid::from_u128(7);
@@ -85,7 +88,11 @@ struct World {
     /// Holds our high watermark.
     committed_max: Offset,
     has_open_transaction: bool,
+    /// Whether our controller responds to the report of a loss.
+    records_losses: bool,
     source: Log,
+    /// The offsets that the source has declared lost.
+    lost: Range<Offset>,
     route: Route,
     /// `None` while the source does not describe its configs.
     cleanup: Option<Cleanup>,
@@ -107,7 +114,9 @@ impl World {
     fn new(source: Log) -> Self {
         let stored = MirroredPartition { reached: Some(Reached { offset: 0, at_ms: START_MS }), ..Default::default() };
         let state = MirrorState::Mirroring;
-        let terms = Terms { leader_epoch: 0, state, source_topic_id: SOURCE_ID, stored, cleanup: cleanup(None) };
+        let quarantine = Quarantine::Recorded { start: 0, end: 0 };
+        let terms =
+            Terms { leader_epoch: 0, state, source_topic_id: SOURCE_ID, stored, cleanup: cleanup(None), quarantine };
         Self {
             copy: PartitionCopy::new(terms, Local::default()),
             terms,
@@ -115,7 +124,9 @@ impl World {
             ours: Log::default(),
             committed_max: Offset::MAX,
             has_open_transaction: false,
+            records_losses: true,
             source,
+            lost: 0..0,
             route: Route { topic_id: SOURCE_ID, leader: 1, leader_epoch: 3 },
             cleanup: Some(cleanup(None)),
             epoch_ends: Vec::new(),
@@ -228,7 +239,7 @@ impl World {
         }
         let served = self.source.batches.iter().filter(|batch| end_of(batch) > fetch.offset && end_of(batch) <= end);
         let records: Bytes = served.take(2).flat_map(|batch| batch.iter().copied()).collect();
-        Answer::Records { is_idle: records.is_empty(), records, start, end }
+        Answer::Records { is_idle: records.is_empty(), records, start, end, lost: self.lost.clone() }
     }
 
     fn take(&mut self, ask: &Ask, answer: Answer) {
@@ -258,6 +269,11 @@ impl World {
         match self.copy.chore(self.local(), now) {
             None => {}
             Some(Chore::FollowStart(start)) => self.ours.delete_up_to(start),
+            Some(Chore::RecordLoss(_)) if !self.records_losses => {}
+            Some(Chore::RecordLoss(Range { start, end })) => self.change(|terms| {
+                terms.quarantine = Quarantine::Recorded { start, end };
+                terms.leader_epoch += 1;
+            }),
             Some(chore) => {
                 if let Chore::Close { filler: Some((at, batch)) } = chore {
                     assert_eq!(at, self.ours.end);
@@ -409,7 +425,7 @@ fn nonsense_of_the_source_is_a_trouble() {
     let unordered: Bytes = [batch(30, 40, 3), batch(20, 30, 3)].concat().into();
     for records in [unordered, batch(0, 10, 3), batch(Offset::MAX - 1, Offset::MAX, 3), vec![0xff; 99].into()] {
         let mut world = World::caught_up();
-        world.answer = Some(Answer::Records { records, start: 0, end: 40, is_idle: false });
+        world.answer = Some(Answer::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
         world.check_waits("cannot be read");
     }
 }
@@ -418,7 +434,7 @@ fn nonsense_of_the_source_is_a_trouble() {
 fn a_batch_that_is_cut_off_is_left_out() {
     let mut world = World::caught_up();
     let records = [batch(20, 30, 3), batch(30, 40, 3).slice(..70)].concat().into();
-    world.answer = Some(Answer::Records { records, start: 0, end: 40, is_idle: false });
+    world.answer = Some(Answer::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
     world.run(STEP_MS);
     assert_eq!((world.ours.end, world.progress().lag_records), (30, Some(10)));
 }

@@ -56,7 +56,7 @@ impl Connection {
             serves_consumers: true,
             keeps_waiting: true,
             lane,
-            idle_wait_ms: 0,
+            ..Replica::NONE
         };
 
         // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.

@@ -170,6 +170,9 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         // A session stays, and does not remember the rows as sent.
         Err(throttle_time_ms) => (FetchResponse { throttle_time_ms, ..FetchResponse::default() }, None),
     };
+    if request.replica.is_mirror {
+        answer::add_losses(context, &mut response);
+    }
     match kind {
         Kind::Sessionless => context.connection.state.fetch_session.lock().keep(slots, &context.node.hidden_room),
         Kind::New { .. } if response.throttle_time_ms > 0 => {}

@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_metadata::image::MetadataImage;
+use milena_metadata::image::{MetadataImage, PartitionRegistration};
 use milena_metadata::mirror::{MirrorState, MirroredTopic};
 use milena_mirror::api::Progress;
-use milena_mirror::copy::{Cleanup, Need, Notice, Now, Terms};
+use milena_mirror::copy::{Cleanup, Need, Notice, Now, Quarantine, Terms};
 use milena_replica::replica::partition::Partition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -130,6 +130,7 @@ impl Tasks {
             cleanup::start(link, &all, &mut self.asking_cleanup, now);
         }
         warn(link, &all, now);
+        warn_of_losses(link, &all);
 
         let is_ending = all.iter().any(|led| led.copy.lock().is_ending());
         (!all.is_empty()).then_some(if is_ending { LOOK_MIN } else { LOOK_MAX })
@@ -178,7 +179,7 @@ fn follow(link: &Link, image: &MetadataImage) -> bool {
                 is_settled = false;
                 continue;
             };
-            let Some(terms) = terms(image, mirrored, partition, registration.leader_epoch) else { continue };
+            let Some(terms) = terms(image, mirrored, partition, registration) else { continue };
             let known = before.get(&(topic_id, *index)).filter(|led| Arc::ptr_eq(&led.partition, partition));
             // Every call to the log names the epoch of these terms, so a partition in another epoch refuses it.
             is_settled &= partition.leader_epoch() == Some(terms.leader_epoch);
@@ -196,14 +197,27 @@ fn follow(link: &Link, image: &MetadataImage) -> bool {
 }
 
 /// `None` for a partition that was added after the stop.
-fn terms(image: &MetadataImage, topic: &MirroredTopic, partition: &Partition, leader_epoch: i32) -> Option<Terms> {
+fn terms(
+    image: &MetadataImage,
+    topic: &MirroredTopic,
+    partition: &Partition,
+    registration: &PartitionRegistration,
+) -> Option<Terms> {
     let (stored, config) =
         (image.mirrors.partition(partition.topic_id, partition.topic_partition.partition), partition.config());
     if topic.state == MirrorState::Stopped && stored.stop_offset.is_none() {
         return None;
     }
+
+    let lost = &registration.integrity.lost;
+    let quarantine = if image.features.records_integrity() && !image.is_tiered(&partition.topic_partition.topic) {
+        Quarantine::Recorded { start: lost.start, end: lost.end }
+    } else {
+        Quarantine::Unavailable
+    };
     Some(Terms {
-        leader_epoch,
+        leader_epoch: registration.leader_epoch,
+        quarantine,
         state: topic.state,
         source_topic_id: topic.source_topic_id,
         stored,
@@ -239,5 +253,22 @@ fn warn(link: &Link, all: &[&Arc<Led>], now: Now) {
                  copied. Check for producers that still write to the source"
             ),
         }
+    }
+}
+
+fn warn_of_losses(link: &Link, all: &[&Arc<Led>]) {
+    for led in all {
+        let local = led.local();
+        let Some(lost) = led.copy.lock().new_loss(local) else { continue };
+        tracing::warn!(
+            target: LOGGER,
+            "The source of mirror {} has lost the offsets {} to {} of {}. This cluster may have the last copy of these \
+             records, in its log or in quarantine. Run \"milena storage aside\" on its brokers to list quarantined \
+             records",
+            link.name,
+            lost.start,
+            lost.end - 1,
+            led.partition.topic_partition
+        );
     }
 }

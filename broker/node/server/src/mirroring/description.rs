@@ -63,6 +63,7 @@ fn describe_topic(
 ) -> api::Topic {
     let partitions = topic.partitions.iter().map(|(&index, partition)| {
         let MirroredPartition { stop_offset, parting, own_from, .. } = image.mirrors.partition(topic.id, index);
+        let lost = &partition.integrity.lost;
         api::Partition {
             index,
             leader: partition.leader,
@@ -75,6 +76,7 @@ fn describe_topic(
                 at_ms,
             }),
             own_from,
+            lost: (!lost.is_empty()).then(|| (lost.start, lost.end - 1)),
         }
     });
     api::Topic {

@@ -64,6 +64,10 @@ pub(super) async fn run(session: &mut Session<'_>, config: Option<BTreeMap<Strin
         jobs.iter().map(|job| (&job.partition, job.stop_offset.unwrap_or(job.bounds.copy.end))).collect();
     Box::pin(comparison.groups(groups, &ends)).await;
 
+    // The mirror may have learned of a loss while this command waited for it.
+    let latest = session.whole_mirrors().await?.pop().unwrap_or_default();
+    findings.extend(latest.topics.iter().filter(|topic| session.topics.matches(&topic.name)).flat_map(losses));
+
     let (topics, partitions) = (counted(topics.len(), "topic"), counted(jobs.len(), "partition"));
     session.say([format!(
         "Compared {offsets} offsets in {partitions} of {topics}, their configs, ACLs and group offsets."
@@ -173,6 +177,20 @@ fn not_compared<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) ->
         mirror.groups.iter().filter(|it| (!it.has_members && it.partitions_ahead > 0) || it.partitions_not_copied > 0);
     notes.extend(ahead.map(|group| ("groups".to_owned(), Finding::Note(describe::group(group)))));
     notes
+}
+
+/// The offsets of a topic that were declared lost. A comparison of both logs would take them for deleted.
+fn losses(topic: &Topic) -> Findings {
+    let mut findings = Findings::new();
+    for partition in &topic.partitions {
+        let Some((first, last)) = partition.lost else { continue };
+        let text = format!(
+            "records at the offsets {first} to {last} were declared lost. This cluster may have the last copy, in its \
+             log or in quarantine (milena storage aside)"
+        );
+        findings.push((format!("{}-{}", topic.name, partition.index), Finding::Lost(text)));
+    }
+    findings
 }
 
 /// Fixes the bounds of each partition that both clusters have.
@@ -302,11 +320,13 @@ async fn compare(session: &mut Session<'_>, source: &Client, jobs: &[Job], findi
 fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
     findings.sort();
     let (mut differences, mut unknown, mut hidden, mut notes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut lost = Vec::new();
     for (subject, finding) in findings {
         match finding {
             Finding::Different(text) => differences.push(format!("DIFFERENT {subject}: {text}")),
             Finding::NotSeen(text) => unknown.push(format!("NOT COMPARED {subject}: {text}")),
             Finding::Hidden(text) => hidden.push(format!("NOT SEEN {subject}: {text}")),
+            Finding::Lost(text) => lost.push(format!("LOST {subject}: {text}")),
             Finding::Note(text) => notes.push(format!("{subject}: {text}")),
         }
     }
@@ -315,10 +335,13 @@ fn report(mut findings: Findings) -> (Vec<String>, Result<(), Error>) {
         (0, _) => Err(refusal("Not everything could be compared.")),
         (count, _) => Err(refusal(format!("Found {}.", counted(count, "difference")))),
     };
-    let equal =
-        if hidden.is_empty() { "The copy equals the source." } else { "What the source shows is equal in the copy." };
+    let equal = if hidden.is_empty() && lost.is_empty() {
+        "The copy equals the source."
+    } else {
+        "What the source shows is equal in the copy."
+    };
     let equal = verdict.iter().map(|()| equal.to_owned()).collect();
-    ([section("Notes:", notes), differences, unknown, hidden, equal].concat(), verdict)
+    ([section("Notes:", notes), differences, unknown, hidden, lost, equal].concat(), verdict)
 }
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ fn empty_answers_of_a_tier_or_a_full_answer_are_no_gap() {
     for (retention_ms, is_idle) in [(None, true), (Some(RETENTION_MS), false)] {
         let mut world = World::caught_up();
         world.compact(retention_ms);
-        world.answer = Some(Answer::Records { records: Bytes::new(), start: 0, end: 30, is_idle });
+        world.answer = Some(Answer::Records { records: Bytes::new(), start: 0, end: 30, lost: 0..0, is_idle });
         world.run(30_000);
         assert_eq!(world.progress().lag_records, Some(10));
     }

@@ -49,7 +49,7 @@ fn an_idle_partition_is_in_no_request_and_keeps_its_answer() {
     let (mut session, both) = open();
     let (request, _) = session.request(&both, LIMITS);
     assert_eq!((request.session_id, request.session_epoch, named(&request)), (5, 1, vec![]));
-    let unchanged = Answer::Records { records: Bytes::new(), start: 0, end: 9, is_idle: true };
+    let unchanged = Answer::Records { records: Bytes::new(), start: 0, end: 9, lost: 0..0, is_idle: true };
     assert_eq!(session.answers(2, response(5, &[])), vec![Some(unchanged); 2]);
 
     let (request, _) = session.request(&[wanted(1, 12)], LIMITS);

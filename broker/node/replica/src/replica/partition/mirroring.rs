@@ -14,7 +14,8 @@ use milena_protocol::types::{NO_LEADER_EPOCH, ProducerEpoch, ProducerId};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{
-    AppendError, AppendInfo, Log, LogConfig, LogReader, MirrorPhase, Replicated, StorageError, TransactionalWriter,
+    AppendError, AppendInfo, Log, LogConfig, LogReader, MirrorPhase, Reason, Replicated, StorageError,
+    TransactionalWriter,
 };
 use uuid::Uuid;
 
@@ -223,6 +224,24 @@ impl Partition {
             Ok(())
         };
         self.with_log(start).await?;
+        self.tell_of_log_start();
+        Ok(())
+    }
+
+    /// Quarantines the records below `end`, and raises the log start to it.
+    pub(crate) async fn quarantine_mirrored(
+        &self,
+        leader_epoch: LeaderEpoch,
+        end: Offset,
+        now: Timestamp,
+        reason: Reason,
+    ) -> Result<(), PartitionError> {
+        let quarantine = |log: &mut Log| -> Result<(), PartitionError> {
+            self.check_copying(leader_epoch)?;
+            Ok(log.start_keeping(end, now, reason)?)
+        };
+        self.with_log(quarantine).await?;
+        self.directory().note_aside();
         self.tell_of_log_start();
         Ok(())
     }

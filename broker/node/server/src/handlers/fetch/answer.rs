@@ -11,6 +11,7 @@ use milena_replica::fetch::read::{Failure, Row};
 use milena_replica::fetch::session::Kind;
 use milena_replica::fetch::slots::{Offsets, Slots, TopicKey, Wanted};
 use milena_replica::metrics::traffic::Counted;
+use milena_replica::mirroring::lost_offsets;
 use milena_replica::replica::partition::{Fetched, Found, Isolation, PartitionError};
 use uuid::Uuid;
 
@@ -57,6 +58,17 @@ pub(super) fn make(
     }
     rows.for_each(|row| answer.add(row, 1));
     answer.finish()
+}
+
+/// Tells a mirror which offsets are lost. Call it after the read: a loss is recorded before the log start passes it.
+pub(super) fn add_losses(context: &Context<'_>, response: &mut FetchResponse) {
+    let image = context.node.image();
+    for topic in &mut response.responses {
+        let topic_id = image.topics.by_name(&topic.topic).map_or(topic.topic_id, |named| named.id);
+        for row in topic.partitions.iter_mut().filter(|row| row.error_code == 0) {
+            row.lost = lost_offsets(context.node, topic_id, row.partition_index);
+        }
+    }
 }
 
 impl Answer<'_> {

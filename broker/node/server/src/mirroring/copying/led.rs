@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use milena_mirror::api::Transaction;
 use milena_mirror::copy::{Answer, Append, Ask, Chore, Local, Now, PartitionCopy, Terms};
 use milena_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use milena_replica::mirroring::{follow_source_start, start_mirror_at};
+use milena_replica::mirroring::{follow_source_start, record_source_loss, start_mirror_at};
 use milena_replica::replica::partition::Partition;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -91,6 +91,7 @@ impl Led {
                 }
                 return;
             }
+            Chore::RecordLoss(lost) => return Box::pin(record_source_loss(&link.node, &self.partition, lost)).await,
             Chore::Close { filler: None } => Ok(()),
             Chore::Close { filler: Some((at, batch)) } => {
                 let appended = self.partition.append_mirrored(leader_epoch, at, batch, link.node.now()).await;
