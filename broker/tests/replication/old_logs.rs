@@ -1,6 +1,7 @@
 //! The check before a broker deletes a log that a reassignment has taken from it.
 
-use super::lost::{FOURTH, KEEPING, four_brokers};
+use super::lost::{FOURTH, KEEPING, four_brokers, quarantined};
+use super::mirrored_losses::lose_compacted_batches;
 use super::*;
 
 fn until_deleted(cluster: &Cluster, id: i32) {
@@ -89,4 +90,30 @@ fn a_small_old_log_does_not_wait_for_the_check_of_a_large_one() {
         (!cluster.log_of(2, 0).exists() && cluster.lying_in(2, "-delete") == [large.as_str()]).then_some(())
     });
     assert_eq!(cluster.lying_in(2, "-stray"), [""; 0]);
+}
+
+/// After one loss, each later reassignment left a full copy of the compacted log as a stray.
+#[test]
+fn only_an_old_log_from_before_a_loss_is_quarantined() {
+    let keys = format!("{KEEPING}log.cleanup.policy=compact\nlog.cleaner.enable=false\nlog.roll.ms=1");
+    let mut cluster = four_brokers(&keys);
+    cluster.create_partitions(TOPIC, 1, &[1, FOURTH]);
+    cluster.until_in_sync(&[1, FOURTH]);
+    _ = ["a", "gone", "survivor", "also gone", "b"].map(|key| cluster.put(key, Some(key)));
+    cluster.signal(FOURTH, "STOP");
+    cluster.reassign(&[1]);
+    cluster.until_in_sync(&[1]);
+
+    // The lost range covers the batch between these two.
+    lose_compacted_batches(&cluster, &[1, 3], 3);
+
+    cluster.reassign(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    cluster.reassign(&[1]);
+    cluster.until_in_sync(&[1]);
+    until_deleted(&cluster, 2);
+
+    cluster.signal(FOURTH, "CONT");
+    cluster.until_printed(FOURTH, "the partition has lost the offsets 1 to 3");
+    until("the last copy is quarantined", || quarantined(&cluster, FOURTH).find("also gone"));
 }

@@ -40,17 +40,10 @@ pub fn needs_check(added_in: Option<LeaderEpoch>, partition: &PartitionRegistrat
 }
 
 impl OldLog {
-    /// `peers` are the assigned replicas. A comparison begins at the higher log start, so it would take lost records for expired ones.
+    /// `peers` are the assigned replicas. After the comparison, the caller must also ask [`OldLog::has_lost_records`].
     pub fn next_step(&self, partition: &PartitionRegistration, peers: &[Peer]) -> Check {
         let logs =
             || peers.iter().filter(|peer| peer.is_in_sync).filter_map(|peer| Some((peer.id, peer.log.as_ref()?)));
-        // Their metadata may be newer.
-        let known = peers.iter().filter_map(|peer| peer.log.as_ref());
-        let lost = known.fold(partition.integrity.lost.clone(), |lost, log| cover(&lost, &log.lost));
-        let lost = common(&lost, &self.offsets);
-        if !lost.is_empty() {
-            return Check::HasLost(lost);
-        }
         if !self.are_losses_recorded && peers.iter().any(|peer| peer.log.is_none()) {
             return Check::Wait;
         }
@@ -62,6 +55,27 @@ impl OldLog {
         }
         let whole = logs().filter(|(_, log)| log.deleted_end >= log.offsets.start).map(|(id, _)| id);
         whole.min_by_key(|id| (*id != self.successor, *id == partition.leader)).map_or(Check::Wait, Check::Compare)
+    }
+
+    /// The offsets of this log that are within the partition's lost range. The metadata of the `peers` may be newer.
+    pub fn lost_offsets(&self, partition: &PartitionRegistration, peers: &[Peer]) -> Range<Offset> {
+        let known = peers.iter().filter_map(|peer| peer.log.as_ref());
+        let lost = known.fold(partition.integrity.lost.clone(), |lost, log| cover(&lost, &log.lost));
+        common(&lost, &self.offsets)
+    }
+
+    /// Whether the log may have the last copy of a record in `lost`. A replica has shown the same records at the offsets `equal`.
+    ///
+    /// The lost range covers all losses, so it also contains batches that have survived. Only the comparison can tell them from lost
+    /// ones. It begins at the higher log start, and takes all earlier records for expired ones.
+    pub fn has_lost_records(
+        lost: &Range<Offset>,
+        equal: &Range<Offset>,
+        has_batch: impl Fn(&Range<Offset>) -> bool,
+    ) -> bool {
+        let before = lost.start..lost.end.min(equal.start);
+        let after = lost.start.max(equal.end)..lost.end;
+        [before, after].iter().any(|offsets| !offsets.is_empty() && has_batch(offsets))
     }
 }
 
@@ -116,16 +130,16 @@ mod tests {
         let mut giver = Peer { is_in_sync: false, ..sound(2, false) };
         assert_eq!(old.next_step(&partition, &[giver.clone(), sound(3, false)]), Check::Compare(3));
         giver.log.iter_mut().for_each(|log| log.lost = 0..15);
-        assert_eq!(old.next_step(&partition, &[giver.clone(), sound(3, false)]), Check::HasLost(10..15));
+        assert_eq!(old.lost_offsets(&partition, &[giver.clone(), sound(3, false)]), 10..15);
         assert_eq!(old.next_step(&partition, &[Peer { log: None, ..giver }, sound(3, false)]), Check::Wait);
     }
 
     #[test]
-    fn a_log_with_lost_records_is_quarantined_and_any_other_waits_for_a_whole_replica() {
+    fn a_log_waits_for_a_whole_replica() {
         for peers in all(2).into_iter().flat_map(|second| all(3).into_iter().map(move |third| [second.clone(), third]))
         {
             let with_loss = |lost| partition(2, -1, PartitionIntegrity { lost, ..PartitionIntegrity::default() });
-            assert_eq!(OLD.next_step(&with_loss(0..15), &peers), Check::HasLost(10..15));
+            assert_eq!(OLD.lost_offsets(&with_loss(0..15), &peers), 10..15);
 
             let is_whole =
                 |it: &&Peer| it.is_in_sync && it.log.as_ref().is_some_and(|log| log.deleted_end == log.offsets.start);
@@ -138,7 +152,18 @@ mod tests {
     fn a_loss_counts_before_the_metadata_of_this_broker_has_it() {
         let mut peer = sound(2, false);
         peer.log.as_mut().unwrap().lost = 5..20;
-        assert_eq!(OLD.next_step(&partition(2, -1, PartitionIntegrity::default()), &[peer]), Check::HasLost(10..20));
+        assert_eq!(OLD.lost_offsets(&partition(2, -1, PartitionIntegrity::default()), &[peer]), 10..20);
+    }
+
+    #[test]
+    fn a_batch_in_the_lost_range_is_a_last_copy_unless_a_replica_has_shown_it() {
+        let ranges = || (0..6).flat_map(|start| (0..6).map(move |end| start..end));
+        for (lost, equal) in ranges().flat_map(|lost| ranges().map(move |equal| (lost.clone(), equal))) {
+            for batch in 0..6 {
+                let has_lost = OldLog::has_lost_records(&lost, &equal, |offsets| offsets.contains(&batch));
+                assert_eq!(has_lost, lost.contains(&batch) && !equal.contains(&batch), "{lost:?} {equal:?} {batch}");
+            }
+        }
     }
 
     #[test]

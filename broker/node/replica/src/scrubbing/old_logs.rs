@@ -1,6 +1,7 @@
 //! Checks the logs that reassignments have taken from this broker. A log is deleted once an in-sync replica has shown its committed
 //! records, and is kept as `-stray` if they differ. Until then it waits.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use milena_integrity::{Check, LANES, OldLog, Peer, lane};
 use milena_metrics::verification::Trouble;
+use milena_protocol::Offset;
 use milena_storage::LogReader;
 use milena_storage::scrub::ClosedLog;
 use tokio::sync::Mutex;
@@ -125,7 +127,8 @@ impl Scrubber {
             }))
         };
         let asked = if old.are_losses_recorded { &registration.isr } else { &registration.replicas };
-        let broker = match old.next_step(registration, &self.peers(log.place, registration, asked).await) {
+        let mut peers = self.peers(log.place, registration, asked).await;
+        let broker = match old.next_step(registration, &peers) {
             Check::Compare(broker) => broker,
             Check::HasLost(offsets) => return lost(offsets),
             Check::Wait if old.are_losses_recorded => {
@@ -148,17 +151,30 @@ impl Scrubber {
         let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.place.0);
         let urgency = if image.features.records_integrity() { Urgency::Check } else { Urgency::Scheduled };
         let comparison = Comparison { place: log.place, parties: &parties, offsets, is_compacted, urgency };
+        // Keys are compared only below both last stable offsets.
+        let stable_end =
+            self.status_of(&parties[1], log.place).await?.last_stable_offset.min(marker.last_stable_offset);
         let outcome = self.compare(&comparison).await?;
 
         // The replica may have lost records, or given them up, while the logs were compared.
         let new = self.status_of(&parties[1], log.place).await?;
-        match old
-            .next_step(registration, &[Peer { id: broker, is_in_sync: true, is_leaving: false, log: Some(new.log()) }])
-        {
+        let compared = Peer { id: broker, is_in_sync: true, is_leaving: false, log: Some(new.log()) };
+        match old.next_step(registration, std::slice::from_ref(&compared)) {
             Check::Compare(_) => {}
             Check::HasLost(offsets) => return lost(offsets),
             Check::Wait => return Err(format!("broker {broker} has lost its oldest segments of this partition")),
         }
+
+        peers.push(compared);
+        let lost_offsets = old.lost_offsets(registration, &peers);
+        let equal = match &outcome {
+            Outcome::Equal => new.log_start_offset..stable_end.min(marker.high_watermark),
+            Outcome::Different(_) | Outcome::Damaged(_) => 0..0,
+        };
+        if OldLog::has_lost_records(&lost_offsets, &equal, |offsets| may_have_batch(&copy.reader, offsets)) {
+            return lost(lost_offsets);
+        }
+
         let uncertain = |reason| Ok(Some(Kept { reason, is_alarm: false }));
         match outcome {
             // The remote store must have the old log's records below the new replica's log start offset.
@@ -201,5 +217,13 @@ impl Scrubber {
 
     fn is_in_sync(&self, log: &Unproven, broker: i32) -> bool {
         self.node.image().topics.partition_by_id(log.place.0, log.place.1).is_some_and(|it| it.isr.contains(&broker))
+    }
+}
+
+/// Also true if the log cannot be read there.
+fn may_have_batch(reader: &LogReader, offsets: &Range<Offset>) -> bool {
+    match crate::env::blocking(|| reader.read(offsets.start, 1, Offset::MAX, true)) {
+        Ok(plan) => !plan.is_empty() && plan.first_batch_offset < offsets.end,
+        Err(_) => true,
     }
 }
