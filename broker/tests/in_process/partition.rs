@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Instant;
 
 use bytes::BytesMut;
+use milena::fetch::follower_sessions::FollowerSessions;
 use milena::fetch::read::checked;
 use milena::replica::committer::{Commit as _, Need};
 use milena::replica::directories::{Directories, FoundDir};
@@ -14,10 +15,12 @@ use milena::replica::host::Host;
 use milena::replica::partition::{
     AckWait, Appended, FetchSpec, Found, Isolation, LeadersAnswer, Partition, PartitionError, Refusal,
 };
+use milena::replica::waiting_followers::Waiting;
 use milena_metadata::record::LEADER_RECOVERED;
 use milena_metadata::{MetadataImage, PartitionRegistration};
 use milena_partition_core::{FollowerFetch, Settings};
 use milena_protocol::TopicPartition;
+use milena_protocol::fetch_request::Replica;
 use milena_protocol::records::BatchBuilder;
 use milena_storage::disk::Crash;
 use milena_storage::env::{Clock, Env, InlineThreads, ManualClock};
@@ -82,7 +85,11 @@ impl Fixture {
 
 /// The metadata names a leader; these replicas are in sync.
 pub(crate) fn elect(partition: &Arc<Partition>, leader: i32, leader_epoch: i32, isr: &[i32]) {
-    let registration = PartitionRegistration {
+    partition.follow_metadata(&registration(leader, leader_epoch, isr), &MetadataImage::default()).unwrap();
+}
+
+fn registration(leader: i32, leader_epoch: i32, isr: &[i32]) -> PartitionRegistration {
+    PartitionRegistration {
         replicas: vec![LOCAL, OTHER],
         directories: vec![Uuid::nil(); 2],
         isr: isr.to_vec(),
@@ -96,8 +103,7 @@ pub(crate) fn elect(partition: &Arc<Partition>, leader: i32, leader_epoch: i32, 
         leader_recovery_state: LEADER_RECOVERED,
         leader_epoch,
         partition_epoch: leader_epoch,
-    };
-    partition.follow_metadata(&registration, &MetadataImage::default()).unwrap();
+    }
 }
 
 pub(crate) fn batch(value: &str) -> BytesMut {
@@ -467,4 +473,34 @@ fn a_sync_of_an_offline_replica_does_not_undo_its_revival() {
     host.following.set_leader(partition, Some(OTHER));
     assert!(!partition.commit(Need::Awaited, NOW));
     assert!(!host.following.divide(OTHER, 1)[0].is_empty(), "it still follows");
+}
+
+/// The leader had accepted a fetch, and then forgot it because the controller removed the follower from the ISR. The fetch did not
+/// wait yet, so nothing woke it. The follower of an idle partition never fetched again, and stayed out of the ISR.
+#[test]
+fn a_fetch_that_the_leader_has_forgotten_does_not_wait() {
+    for is_removed in [false, true] {
+        let fixture = Fixture::new(i64::MAX);
+        let partition = Arc::clone(&fixture.partition);
+        elect(&partition, LOCAL, 1, &[LOCAL, OTHER]);
+        let fetch = FollowerFetch {
+            replica_id: OTHER,
+            broker_epoch: 1,
+            leader_epoch: 1,
+            fetch_offset: 0,
+            last_fetched_epoch: -1,
+            log_start_offset: 0,
+            cleaned: 0,
+        };
+        run(partition.on_follower_fetch(&fetch, 0)).unwrap();
+
+        let isr: &[i32] = if is_removed { &[LOCAL] } else { &[LOCAL, OTHER] };
+        let changed = PartitionRegistration { partition_epoch: 2, ..registration(LOCAL, 1, isr) };
+        partition.follow_metadata(&changed, &MetadataImage::default()).unwrap();
+
+        let follower = Replica { id: OTHER, ..Replica::NONE };
+        let session = FollowerSessions::default().begin((&follower, false), 0, 0).unwrap();
+        session.wait(Waiting { partition, fetch, max_bytes: 1, has_readers: false, stream: None }, 0);
+        assert_eq!(session.next_ready().is_some(), is_removed);
+    }
 }

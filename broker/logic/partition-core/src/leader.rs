@@ -88,6 +88,10 @@ impl Leader {
         }
     }
 
+    pub(crate) fn remembers_fetch_of(&self, id: i32) -> bool {
+        self.followers.get(&id).is_some_and(|follower| follower.offsets.is_some())
+    }
+
     pub(crate) fn follower_logs(&self) -> impl Iterator<Item = FollowerLog> {
         self.followers.iter().map(|(id, follower)| FollowerLog {
             id: *id,

@@ -403,6 +403,12 @@ impl PartitionCore {
             .then_some(ReadPosition::Diverges(end))
     }
 
+    /// Whether this broker leads, and knows a fetch of this follower. It forgets the fetch when the controller removes the follower
+    /// from the ISR.
+    pub fn remembers_fetch_of(&self, follower: i32) -> bool {
+        matches!(&self.role, Role::Led(leader) if leader.remembers_fetch_of(follower))
+    }
+
     /// What each follower has said of its log. Empty unless this broker leads.
     pub fn follower_logs(&self) -> Vec<FollowerLog> {
         if let Role::Led(leader) = &self.role { leader.follower_logs().collect() } else { Vec::new() }

@@ -146,7 +146,15 @@ impl FollowerSession {
 
     /// The follower waits for a partition. `high_watermark` is what it knows of that.
     pub fn wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset) {
+        let partition = Arc::clone(&waiting.partition);
+        let follower = waiting.fetch.replica_id;
         self.hold(waiting, high_watermark, 0);
+
+        // A metadata change may have made the leader forget the fetch before this wait began. Respond now, so that the follower
+        // fetches again. Otherwise it stays out of the ISR of an idle partition.
+        if !partition.remembers_fetch_of(follower) {
+            self.ready(key_of(&partition));
+        }
     }
 
     /// A row of a stream is about to be sent. Waits for the row at `next`, and returns true; or ends the stream.

@@ -61,6 +61,11 @@ impl Partition {
         Ok(position?)
     }
 
+    /// Whether this broker leads, and still knows the position of this follower.
+    pub(in crate::replica) fn remembers_fetch_of(&self, follower: i32) -> bool {
+        self.core.lock().remembers_fetch_of(follower)
+    }
+
     /// This broker, and the replicas that the controller may hold for in sync. Empty unless this broker leads.
     pub fn maximal_in_sync(&self) -> Vec<i32> {
         self.core.lock().maximal_in_sync()

@@ -217,16 +217,9 @@ async fn ask(
         Err(refusal) => return Some(Row::new(topic_id, index, &fetch, code_of_refusal(refusal).code())),
     };
     partition.count(Counted::FetchRequests, 1);
-    let metadata_offset = partition.metadata_offset();
     match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
-            let waiting =
-                Waiting { partition: Arc::clone(&partition), fetch, max_bytes, has_readers, stream: stream.id() };
-            session.wait(waiting, known);
-            // A metadata change may have reset the follower's position on this leader. Respond now, so that it fetches again.
-            if partition.metadata_offset() != metadata_offset {
-                partition.followers.wake_all(&partition);
-            }
+            session.wait(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() }, known);
             None
         }
         Ok(ReadPosition::Diverges(end)) => {
