@@ -26,6 +26,7 @@ use milena_storage::disk::Crash;
 use milena_storage::env::{Clock, Env, InlineThreads, ManualClock};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
 use milena_storage::{AppendOrigin, Descriptors, LogConfig, LogDir, Reason, SimDisk};
+use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use crate::client::PATIENCE;
@@ -69,6 +70,10 @@ impl Fixture {
     }
 
     fn open(disk: SimDisk, flush_messages: i64) -> Self {
+        Self::with_lag_time(disk, flush_messages, i64::MAX)
+    }
+
+    fn with_lag_time(disk: SimDisk, flush_messages: i64, replica_lag_time_max_ms: i64) -> Self {
         let path = Path::new("/data");
         let dir = LogDir::open(Arc::new(disk.clone()), Descriptors::new(10, 1 << 20), path).unwrap();
         let found = FoundDir { path: path.to_owned(), dir: Some((dir, Uuid::from_u128(2))) };
@@ -77,7 +82,7 @@ impl Fixture {
         let directories = Directories::new(vec![found], path, 1, &env).unwrap();
         let log = directories.open_log(0, load(flush_messages), &Default::default()).unwrap();
         let host = Host::new(LOCAL, 1, directories.shared(), clock, Arc::default());
-        let settings = Settings { min_in_sync_replicas: 1, flush_messages, replica_lag_time_max_ms: i64::MAX };
+        let settings = Settings { min_in_sync_replicas: 1, flush_messages, replica_lag_time_max_ms };
         let partition = Partition::new(&host, Uuid::from_u128(1), 0, log, settings);
         Self { disk, directories, host, partition }
     }
@@ -503,4 +508,21 @@ fn a_fetch_that_the_leader_has_forgotten_does_not_wait() {
         session.wait(Waiting { partition, fetch, max_bytes: 1, has_readers: false, stream: None }, 0);
         assert_eq!(session.next_ready().is_some(), is_removed);
     }
+}
+
+/// The leader skipped a partition whose log was busy, for example with a cleaner's swap. The ISR then changed only at the next
+/// check, half of `replica.lag.time.max.ms` later.
+#[test]
+fn a_busy_log_delays_the_check_of_followers_only_until_it_is_free() {
+    // The clock stands still, so only a negative limit lets the follower lag.
+    let fixture = Fixture::with_lag_time(SimDisk::new(1), i64::MAX, -1);
+    let partition = &fixture.partition;
+    elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let mut late = JoinSet::new();
+    partition.with_log_blocking(|_| runtime.block_on(partition.look_after_followers(&mut late)));
+
+    let changes = runtime.block_on(async { tokio::time::timeout(PATIENCE, fixture.host.in_sync_changes.next()).await });
+    assert!(!changes.unwrap()[0].1.new_isr.iter().any(|replica| replica.broker_id == OTHER));
 }

@@ -115,14 +115,18 @@ fn outcome(row: &PartitionAnswer) -> AlterPartitionOutcome {
 /// Has every led partition look at its followers, often enough for `replica.lag.time.max.ms`, and when a broker comes or
 /// goes. Never ends.
 pub(super) async fn look_after_followers(node: Arc<ReplicaNode>) -> Infallible {
+    let mut late = JoinSet::new();
     loop {
         let lag_time_max_ms = node.settings().replica_lag_time_max_ms;
         tokio::select! {
             () = sleep(Duration::from_millis(lag_time_max_ms.max(2) as u64 / 2)) => {}
             () = node.replicas.host().brokers_changed.notified() => {}
         }
+
+        // This round replaces the tasks that still wait for a busy log.
+        late.shutdown().await;
         for partition in node.replicas.all().iter().filter(|it| it.published().standing == Standing::Led) {
-            partition.look_after_followers().await;
+            partition.look_after_followers(&mut late).await;
         }
     }
 }

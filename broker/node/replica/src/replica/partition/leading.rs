@@ -1,12 +1,14 @@
 //! What the leader of a partition does for its followers, and what it asks the controller for.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_partition_core::{
     AlterPartition, AlterPartitionOutcome, Effects, FollowerFetch, PartitionCore, ReadPosition,
 };
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use tokio::task::JoinSet;
 
 use super::reading::Fetched;
 use super::{Partition, PartitionError, Refusal};
@@ -111,11 +113,17 @@ impl Partition {
         Ok(Fetched { gap_end, found: Self::found(plan, cuts, max_bytes, now), ..nothing() })
     }
 
-    /// Time has passed: followers that fell behind leave the in-sync replicas.
-    pub async fn look_after_followers(&self) {
+    /// Time has passed, or a broker has changed: followers that fell behind leave the in-sync replicas, and others join them.
+    /// If the log is busy, a task in `late` does this. The follower of an idle partition sends no further fetch that could.
+    pub async fn look_after_followers(self: &Arc<Self>, late: &mut JoinSet<()>) {
         self.follower_heard.notify_waiters();
-        if !self.progress().hangs() {
-            _ = tokio::time::timeout(LOG_PATIENCE, self.ask_again()).await;
+        if self.progress().hangs() {
+            return;
+        }
+
+        if tokio::time::timeout(LOG_PATIENCE, self.ask_again()).await.is_err() {
+            let partition = Arc::clone(self);
+            late.spawn(async move { partition.ask_again().await });
         }
     }
 
