@@ -75,6 +75,14 @@ pub(crate) const PARTS: &[Part] = &[
         ],
     },
     Part {
+        name: "outages",
+        when: When::Long,
+        tools: &[Librdkafka],
+        input: TestBuild,
+        minutes: 5,
+        steps: &[Run(&["simulate-nodes --seeds 252 --only outage-sweep"])],
+    },
+    Part {
         name: "planted",
         when: When::Long,
         tools: planted::TOOLS,

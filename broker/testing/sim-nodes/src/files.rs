@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::host::{COPY, SOURCE};
 use crate::network::name;
 use crate::world::{Crashes, Kind, Quorum, World};
-use crate::{host, kafka, large, share, tiering};
+use crate::{host, kafka, large, outage_sweep, share, tiering};
 
 /// Where clients and other brokers reach a broker.
 pub(crate) const PORT: u16 = 9092;
@@ -70,12 +70,13 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     let fetches = if world.has(Kind::SmallFetches) { "replica.fetch.max.bytes=600\n" } else { "" };
     // As with Kafka, a replica that is absent for longer would miss tombstones and markers.
     let tombstones = if world.is_joined() { "log.cleaner.delete.retention.ms=86400000\n" } else { "" };
+    let sweep = if world.has(Kind::OutageSweep) { outage_sweep::PROPERTIES } else { "" };
     let large = large::properties(world);
     let log_dirs = log_dirs(world).join(",");
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{tombstones}{retention}{share}{tiering}{fetches}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{tombstones}{retention}{share}{tiering}{fetches}{sweep}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),

@@ -21,6 +21,7 @@ mod network;
 mod node;
 mod offsets;
 mod operator;
+mod outage_sweep;
 mod outage_table;
 mod past;
 mod plain;

@@ -14,8 +14,8 @@ use crate::produce::PARTITIONS;
 use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
-    administrator, aim, checks, configs, consume, faults, kafka, large, offsets, operator, outage_table, past, plain,
-    process, produce, proxy, recreation, share, spanning, store, tiering, topics, transactions,
+    administrator, aim, checks, configs, consume, faults, kafka, large, offsets, operator, outage_sweep, outage_table,
+    past, plain, process, produce, proxy, recreation, share, spanning, store, tiering, topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -58,6 +58,8 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     let cluster = Cluster::new(world, History::of(PRODUCERS as usize), calm_at);
     let mut clients = if cluster.world.has(Kind::OutageTable) {
         Host::start(CLIENTS, outage_table::run(Arc::clone(&cluster), seed))
+    } else if cluster.world.has(Kind::OutageSweep) {
+        Host::start(CLIENTS, outage_sweep::run(Arc::clone(&cluster), seed))
     } else {
         Host::start(CLIENTS, outside(Arc::clone(&cluster)))
     };

@@ -20,16 +20,17 @@ const NARROW_BUFFER_BYTES: RangeInclusive<usize> = 8_192..=65_536;
 const ANSWER_BYTES: u64 = 16_384;
 
 /// The first kind needs the second.
-const BROUGHT: [(Kind, Kind); 5] = [
+const BROUGHT: [(Kind, Kind); 6] = [
     (Kind::Damage, Kind::Scrubs),
     (Kind::Standby, Kind::Compaction),
     (Kind::LateGaps, Kind::Compaction),
     (Kind::LargePartitions, Kind::NarrowLinks),
     (Kind::LogDirMoves, Kind::LogDirs),
+    (Kind::OutageSweep, Kind::LogDirs),
 ];
 
 /// A joined broker lacks these features, or gives Kafka's weaker guarantees after these faults.
-const NOT_WHILE_JOINED: [Kind; 10] = [
+const NOT_WHILE_JOINED: [Kind; 11] = [
     Kind::UnsyncedPowerCuts,
     Kind::Voters,
     Kind::OldLogs,
@@ -40,6 +41,7 @@ const NOT_WHILE_JOINED: [Kind; 10] = [
     Kind::Scrubs,
     Kind::Damage,
     Kind::OutageTable,
+    Kind::OutageSweep,
 ];
 
 /// A kind of trouble.
@@ -136,6 +138,8 @@ pub(crate) enum Kind {
     Damage,
     /// Instead of all other faults: one outage of three nodes, of which one stays away or gets a new disk. No seed draws it.
     OutageTable,
+    /// Instead of all other faults: one outage that leaves the replicas in all combinations of states. No seed draws it.
+    OutageSweep,
     /// With `--joined`: brokers take each other for Kafkas, and replicate by Kafka's rules.
     KafkaSessions,
     /// With `--joined`: Kafka has older request versions and no eligible leader replicas, as 3.9.
@@ -301,7 +305,7 @@ impl World {
         let mut of_work = SmallRng::seed_from_u64(seed ^ (1 << 63));
         let is_drawn = |kind: &Kind| match kind {
             // These take no random number, so the rest of a world is the same with and without them.
-            Kind::OutageTable => false,
+            Kind::OutageTable | Kind::OutageSweep => false,
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
             Kind::SmallFetches => seed % 7 >= 4,
@@ -329,8 +333,9 @@ impl World {
         kinds.retain(|kind| !(choice.without.contains(kind) || has_restores && *kind == Kind::UnsyncedPowerCuts));
         kinds.retain(|kind| !(choice.joined && NOT_WHILE_JOINED.contains(kind)));
 
-        let is_table = kinds.contains(&Kind::OutageTable);
+        let is_table = kinds.contains(&Kind::OutageTable) || kinds.contains(&Kind::OutageSweep);
         let (nodes, brokers, voters) = match random.random_range(0..8) {
+            _ if kinds.contains(&Kind::OutageSweep) => (4, 3, 1),
             _ if is_table => (3, 3, 3),
             0 if !choice.mirror => (5, 5, 5),
             1 if !choice.mirror => (5, 4, 3),
