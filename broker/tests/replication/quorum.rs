@@ -22,7 +22,7 @@ impl Cluster {
         if separate.exists() { separate } else { self.log_dir(id) }
     }
 
-    fn until_run(&self, words: &str) {
+    pub(super) fn until_run(&self, words: &str) {
         until(words, || (self.try_run(words).code == Some(0)).then_some(()));
     }
 

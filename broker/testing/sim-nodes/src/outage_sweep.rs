@@ -98,6 +98,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, seed: u64) {
     }
     sweep.start(&mut outage, &BROKERS).await;
     sweep.recover(Phase::WithAll).await;
+    sweep.copy_back_repaired_offsets().await;
     sweep.judge().await;
 }
 

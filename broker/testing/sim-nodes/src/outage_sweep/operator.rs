@@ -7,14 +7,17 @@ use std::sync::Arc;
 
 use milena_integrity::recovery::api::{KEY, Request, Response};
 use milena_integrity::recovery::{Plan, Way};
+use milena_metrics::verification::{self, Verdict, Verification};
 use milena_protocol::TopicPartition;
 use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::repair::DamagedLog;
 use milena_storage::{Descriptors, LogDir};
+use tokio::time::sleep;
 
-use super::Sweep;
 use super::cases::{BROKERS, Case, Phase, Reports, State};
 use super::script::LOG_DIR;
+use super::{PAUSE, Sweep};
+use crate::process;
 
 impl Sweep {
     /// Plans for each partition that the product lists as waiting, and takes one step for it.
@@ -56,6 +59,49 @@ impl Sweep {
         }
         drop(down);
         self.until_serving(&[broker]).await;
+    }
+
+    /// The last step of the advice to run `milena repair`: a replica that has returned with the removed records is preferred.
+    pub(super) async fn copy_back_repaired_offsets(&mut self) {
+        for at in self.unjudged() {
+            let has_them = |id: &i32| {
+                let mut records = self.readings[*id as usize - 1][at].records.iter();
+                records.any(|(offset, record)| self.stories[at].has_repaired_offline(*offset) && !record.is_probe())
+            };
+            let Some(holder) = BROKERS.into_iter().find(has_them) else { continue };
+
+            // The leader gives way before its records are replaced, and the tool then asks the new leader.
+            let deadline = process::now() + self.cluster.world.patience();
+            while self.verify(at, holder).await != Some(Verdict::Equal) {
+                if process::now() > deadline {
+                    self.report_waiting(&[at], "milena verify --prefer does not make the replicas equal");
+                    break;
+                }
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// `milena verify --prefer`. Returns `None` if the request has not reached the leader.
+    async fn verify(&mut self, at: usize, preferred: i32) -> Option<Verdict> {
+        let leader = self.partition(at).leader;
+        if !BROKERS.contains(&leader) {
+            return None;
+        }
+
+        let case = &self.cases[at];
+        tracing::info!("OPERATOR prefers broker {preferred} for {case}");
+        let topic = case.topic.name.to_owned();
+        let request =
+            verification::Request { id: rand::random(), topic, partition: case.index, prefer: Some(preferred) };
+        let body = serde_json::to_vec(&request).expect("a request can be written");
+        loop {
+            let response = self.client.ask_own(leader, verification::KEY, &body).await.ok()?;
+            let json = response.strip_prefix(&0_i16.to_be_bytes())?;
+            if let Some(Verification { verdict, .. }) = serde_json::from_slice(json).expect("a response is JSON") {
+                return Some(verdict);
+            }
+        }
     }
 
     async fn plan(&mut self, at: usize) -> Option<Plan> {

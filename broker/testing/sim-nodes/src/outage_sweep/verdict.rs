@@ -59,6 +59,12 @@ impl Story {
         self.consents.push(Consent { phase, plan, had_whole_log });
     }
 
+    /// Whether the operator has run `milena repair`, and has given up this offset with it.
+    pub(super) fn has_repaired_offline(&self, offset: i64) -> bool {
+        let mut repairs = self.consents.iter().filter(|it| matches!(it.plan.way, Way::RepairOffline(_)));
+        repairs.any(|it| it.plan.loss.offsets().any(|range| range.contains(&offset)))
+    }
+
     /// Rule 1: whether a running replica provably has all committed records.
     pub(super) fn must_lead(&self, case: &Case, phase: Phase) -> bool {
         self.has_whole_log(case, phase) && case.has_proof(phase, self.reports)

@@ -86,7 +86,8 @@ fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Opti
         ),
         Way::RepairOffline(id) => format!(
             "Stop broker {id}, run \"milena repair LOG_DIR/{topic}-{partition} --yes\" on its machine, and start it \
-             again. Then run this command again."
+             again. Then run this command again. If a broker returns later with the removed records, copy them back with: \
+             milena verify --bootstrap-server HOST:PORT --topic {topic} --partition {partition} --prefer BROKER"
         ),
         Way::StopLeader { leader, successor } => format!(
             "Stop broker {leader}, run this command again, and start broker {leader} once broker {successor} leads."
