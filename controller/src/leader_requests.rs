@@ -104,7 +104,7 @@ impl Leader {
             let removes_old_disk = request.change == VoterChange::Remove;
             match self.ask(&Request::ChangeVoter(request), Instant::now() + OWN_REQUEST).await {
                 Ok(Answer::VoterChanged(Ok(()))) if removes_old_disk => continue,
-                // Another check could find that an operator has removed this voter, and would add it again.
+                // Do not read the voters again: an operator may have removed this voter already, and it must not rejoin.
                 Ok(Answer::VoterChanged(Ok(()))) => return,
                 Ok(Answer::VoterChanged(Err(refusal))) => {
                     tracing::info!(

@@ -272,7 +272,7 @@ async fn a_controller_that_may_joins_by_itself_also_with_a_new_disk() {
     wait_for("2 votes again", async || members(&first).await == (vec![1, 2], vec![])).await;
 }
 
-/// It checked the voters again after its addition, and undid a removal that came before that check.
+/// A controller read the voters again after it had added itself. If it had been removed meanwhile, it added itself again.
 #[tokio::test]
 async fn a_controller_that_is_removed_right_after_it_has_joined_stays_removed() {
     let mut nodes = Node::new(2);

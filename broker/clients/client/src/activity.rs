@@ -23,7 +23,7 @@ impl Client {
         serde_json::from_slice(json).map(Some).map_err(|error| unreadable(error.to_string()))
     }
 
-    /// Under Kafka's controllers, replaces a version error with the message that `tool` does not work there.
+    /// If the cluster has Kafka's controllers, turns a version error into one that says that `tool` does not work with them.
     pub async fn explain_if_joined(&mut self, tool: &str, error: Error) -> Error {
         let is_of_version = error.is_unsupported_version() || error.class.ends_with(".InvalidUpdateVersionException");
         if !is_of_version || !Box::pin(self.is_joined()).await {

@@ -93,7 +93,7 @@ pub struct Build {
     pub is_optimised: bool,
 }
 
-/// Every listener accepts; the last lines of a start, and what a person may type next.
+/// Logs Kafka's last lines of a start, once every listener accepts connections, and a command to try next.
 pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_secured: bool, build: Build) {
     for address in addresses {
         info!(target: "kafka.network.DataPlaneAcceptor", "Awaiting socket connections on {address}.");
