@@ -24,7 +24,8 @@ pub struct PartitionIntegrity {
     pub passed_over: Vec<i32>,
     /// Covers all offsets that were lost, and not deleted. A copy of these records is quarantined, never deleted.
     pub lost: Range<Offset>,
-    /// The first leader epoch after the last loss. It is also `None` if a controller of release 0.8.0 wrote this state last.
+    /// The first leader epoch after the last loss, or after the election of a replica that may still have the lost records. It is also
+    /// `None` if a controller of release 0.8.0 wrote this state last.
     pub loss_epoch: Option<LeaderEpoch>,
 }
 

@@ -148,6 +148,7 @@ impl<'a> PartitionChange<'a> {
             _ => {}
         }
         let is_unclean = record.isr.is_some();
+        self.repeat_loss_for(record.leader);
 
         if !is_unclean && isr != partition.isr && (!isr.is_empty() || self.empties_isr()) {
             record.isr = Some(isr);
@@ -246,6 +247,19 @@ impl<'a> PartitionChange<'a> {
         // Only a replica without a log is elected although it has no directory.
         if !(self.is_acceptable_leader)(leader) {
             record.directories = Some(self.directories_without(leader));
+        }
+    }
+
+    /// A new leader that was passed over may still have records that the others have declared lost. Their logs have holes then, which
+    /// the leader epochs do not show. So the loss counts as new for them.
+    fn repeat_loss_for(&mut self, leader: i32) {
+        let partition = self.partition;
+        if let Some(integrity) = &mut self.integrity
+            && !integrity.lost.is_empty()
+            && partition.integrity.passed_over.contains(&leader)
+        {
+            integrity.loss_epoch = Some(partition.leader_epoch + 1);
+            integrity.pass_over(&without(&partition.replicas, &[leader]));
         }
     }
 

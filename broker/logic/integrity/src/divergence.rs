@@ -39,8 +39,8 @@ pub enum Judgement {
 pub struct DivergenceCheck {
     /// The last leader epoch, and whether its leader was incomplete.
     leader: Option<(LeaderEpoch, bool)>,
-    /// The partition's lost offsets when the log was last copied from its start.
-    known_loss: Range<Offset>,
+    /// The partition's [`last_loss`] when the log was last copied from its start.
+    known_loss: Option<(Range<Offset>, LeaderEpoch)>,
 }
 
 impl DivergenceCheck {
@@ -52,9 +52,10 @@ impl DivergenceCheck {
         let leader = (partition.leader_epoch, has_incomplete_leader(partition));
         let is_new_leader = self.leader.replace(leader) != Some(leader);
 
-        let integrity = &partition.integrity;
-        let loss_epoch = integrity.loss_epoch.unwrap_or(partition.partial_election_epoch);
-        if integrity.lost != self.known_loss && log.has_missed(loss_epoch, partition) {
+        if let Some(loss) = last_loss(partition)
+            && self.known_loss.as_ref() != Some(&loss)
+            && log.has_missed(loss.1, partition)
+        {
             return Judgement::Diverged;
         }
         if is_new_leader { Judgement::Undecided } else { Judgement::Unchanged }
@@ -62,7 +63,7 @@ impl DivergenceCheck {
 
     /// The log was replaced by a copy of another replica's log.
     pub fn on_copied(&mut self, partition: &PartitionRegistration) {
-        self.known_loss = partition.integrity.lost.clone();
+        self.known_loss = last_loss(partition);
     }
 }
 
@@ -88,6 +89,15 @@ impl LocalLog {
         }
         self.is_compacted && self.last_epoch < leader_epoch && partition.integrity.passed_over.contains(&self.id)
     }
+}
+
+/// The lost offsets, and the leader epoch in which a log must have records in order to agree with that loss.
+fn last_loss(partition: &PartitionRegistration) -> Option<(Range<Offset>, LeaderEpoch)> {
+    let integrity = &partition.integrity;
+    if integrity.lost.is_empty() {
+        return None;
+    }
+    Some((integrity.lost.clone(), integrity.loss_epoch.unwrap_or(partition.partial_election_epoch)))
 }
 
 fn has_incomplete_leader(partition: &PartitionRegistration) -> bool {
@@ -172,6 +182,10 @@ mod tests {
 
         assert_eq!(rebuilt.on_metadata(&LOG, &partition), Judgement::Undecided);
         assert_eq!(began_empty.on_metadata(&LOG, &partition), Judgement::Unchanged);
+        partition.integrity.loss_epoch = Some(5);
+        assert_eq!(began_empty.on_metadata(&LOG, &partition), Judgement::Diverged);
+
+        let mut partition = after_loss(Some(4));
         partition.integrity.lost.end += 1;
         assert_eq!(rebuilt.on_metadata(&LOG, &partition), Judgement::Diverged);
     }
