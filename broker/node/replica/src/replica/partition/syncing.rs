@@ -158,10 +158,21 @@ impl Partition {
     pub(super) fn follow_log_start(&self, log: &mut Log, offset: Offset) -> Result<(), StorageError> {
         let below = log.log_start_offset()..offset;
         let lost = self.registration().map_or(0..0, |it| common(&it.integrity.lost, &below));
-        let kept = if self.doubts_leaders_start(log) { below } else { lost };
-        if !kept.is_empty() {
-            log.start_keeping(kept.end, self.host.now(), Reason::Replication)?;
-            self.note_quarantined(kept);
+        if !lost.is_empty() {
+            log.start_keeping(lost.end, self.host.now(), Reason::Replication)?;
+            self.note_quarantined(lost);
+        }
+
+        let start = log.log_start_offset();
+        if self.doubts_leaders_start(log) && start < offset {
+            log.start_keeping(offset, self.host.now(), Reason::Replication)?;
+            self.directory().note_aside();
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "The leader of {} has deleted the offsets {start} to {}. Retention is paused, so this follower has \
+                 quarantined them in {}: run \"milena storage aside\" to list them",
+                self.topic_partition, offset - 1, self.directory().path.display()
+            );
         }
         log.increment_log_start_offset(offset, Reason::Replication)
     }
