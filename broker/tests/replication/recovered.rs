@@ -120,3 +120,39 @@ fn prefer_refuses_to_give_up_a_record_that_an_intact_replica_has() {
     cluster.check_recovered(&[3, FOURTH]);
     assert!(quarantined(&cluster, FOURTH).contains("never acknowledged by all"));
 }
+
+/// The log with the declared hole was a beginning of the new leader's log by its epochs. It rejoined without a rebuild, and served
+/// the old value once it led.
+#[test]
+fn a_log_with_a_declared_loss_is_rebuilt_from_a_leader_that_still_has_the_records() {
+    let mut cluster = Cluster::before_outage(&[FOURTH, 3], "");
+    cluster.stop(3);
+    cluster.stop(FOURTH);
+    cluster.corrupt_new_value(FOURTH);
+    cluster.start(FOURTH);
+    let plan = cluster.until_planned("Way out: keep the log of broker 4, and declare");
+    check_says(&cluster.recover(offered(&plan)).1, &["declared the offsets 2 of t-0 lost"]);
+
+    cluster.stop(FOURTH);
+    cluster.start(3);
+    until("broker 3 leads", || {
+        cluster.recover("--yes");
+        cluster.partition().filter(|it| it.leader_id == 3)
+    });
+    cluster.start(FOURTH);
+    cluster.check_recovered(&[3, FOURTH]);
+}
+
+/// The command said "recovered" after the election, although consumers still waited for the oldest records.
+#[test]
+fn an_elected_log_without_its_oldest_records_is_not_called_recovered() {
+    let mut cluster = Cluster::before_outage(&[FOURTH, 3], "");
+    cluster.kill_together();
+    remove_segment(&segment_at(&cluster, 3, 0), &["log", "index", "timeindex"]);
+    (1..=3).for_each(|id| cluster.launch(id));
+
+    let (code, said) = cluster.recover(offered(&cluster.until_planned("Way out: elect broker 3.")));
+    assert!(code == 1 && said.contains("is led by broker 3, but still lacks records"), "{said}");
+    let (code, said) = cluster.recover(offered(&cluster.until_planned("Way out: keep the log of broker 3")));
+    assert!(code == 0 && said.contains("t-0 is recovered"), "{said}");
+}

@@ -143,7 +143,7 @@ async fn plan_all(
     Ok(planned)
 }
 
-/// Begins no further partition once one has changed or failed. Returns how many have a leader now.
+/// Begins no further partition once one has changed or failed. Returns how many are recovered.
 async fn execute_all(clients: &mut [Client], broker: i32, partitions: &[&Waiting], shell: &mut Shell) -> usize {
     let next = Cell::new(0);
     let recovered = Cell::new(0);
@@ -153,8 +153,8 @@ async fn execute_all(clients: &mut [Client], broker: i32, partitions: &[&Waiting
             let response = ask(client, broker, name, Some(plan.clone())).await;
             let response = response.unwrap_or_else(|error| Response::Failed(error.message));
             match response {
-                Response::Done { leader: Some(_), .. } => recovered.set(recovered.get() + 1),
-                Response::Done { leader: None, .. } => {}
+                Response::Done { leader: Some(_), needs_next_plan: false, .. } => recovered.set(recovered.get() + 1),
+                Response::Done { .. } => {}
                 _ => next.set(partitions.len()),
             }
 

@@ -45,6 +45,8 @@ pub enum Response {
         steps: Vec<String>,
         /// The leader afterwards.
         leader: Option<i32>,
+        /// Whether the partition needs another plan, although it has a leader.
+        needs_next_plan: bool,
     },
     /// A step has failed, for this reason.
     Failed(String),

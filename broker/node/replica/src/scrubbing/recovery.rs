@@ -24,6 +24,10 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(20);
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
+fn is_waiting(partition: &PartitionRegistration) -> bool {
+    !partition.has_leader() || !partition.integrity.incomplete.is_empty()
+}
+
 impl Scrubber {
     /// Responds to a client's RecoverPartitions. Cancel-safe.
     ///
@@ -67,7 +71,6 @@ impl Scrubber {
     }
 
     fn waiting_partitions(&self) -> Vec<(String, Vec<i32>)> {
-        let is_waiting = |it: &PartitionRegistration| !it.has_leader() || !it.integrity.incomplete.is_empty();
         let mut topics = Vec::new();
         for topic in self.node.image().topics.iter() {
             let waiting = topic.partitions.iter().filter(|(_, partition)| is_waiting(partition));
@@ -129,7 +132,14 @@ impl Scrubber {
         execute: Option<Plan>,
     ) -> Result<Response, String> {
         let state = self.partition_state(place).await?;
-        let plan = state.plan();
+        let mut plan = state.plan();
+        // A broker of an older release cannot describe its replica. That matters only if the partition waits.
+        let image = self.node.image();
+        let waits = image.topics.partition_by_id(place.0, place.1).is_some_and(|it| is_waiting(it));
+        if matches!(plan.way, Way::AskAgain(_)) && !waits {
+            plan.way = Way::Wait;
+        }
+
         let Some(accepted) = execute else { return Ok(Response::Planned(state, plan)) };
         if plan != accepted {
             return Ok(Response::Changed(state, plan));
@@ -145,9 +155,9 @@ impl Scrubber {
             way => return Err(format!("only the operator can take this way out: {way}")),
         };
 
-        let image = self.node.image();
-        let partition = image.topics.partition_by_id(place.0, place.1).filter(|it| it.has_leader());
-        Ok(Response::Done { steps, leader: partition.map(|it| it.leader) })
+        // An elected log may lack its oldest records, which only the next plan gives up.
+        let after = self.partition_state(place).await?;
+        Ok(Response::Done { steps, leader: after.leader, needs_next_plan: after.plan().way.is_executable() })
     }
 
     async fn elect(&self, name: &TopicPartition, plan: &Plan, leader: i32) -> Result<String, String> {

@@ -24,7 +24,14 @@ pub(super) fn details(Waiting { name, state, plan }: &Waiting) -> String {
         let brokers = plan.start_first.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
         lines.push(format!("If you can, first start broker {brokers} with all disks. That loses nothing."));
     }
-    lines.extend(steps(name, plan.way));
+    match plan.way {
+        // An election is no way out for a partition that has a leader.
+        Way::AskAgain(_) if state.leader.is_some() => {}
+        Way::DeclareLost(id) if state.leader == Some(id) && !plan.start_first.is_empty() => {
+            lines.push("The partition may lose its leader meanwhile, and then needs another plan.".to_owned());
+        }
+        way => lines.extend(steps(name, way)),
+    }
     lines.join("\n  ")
 }
 
@@ -53,8 +60,11 @@ pub(super) fn offer(waiting: usize, executable: &[&Waiting], id: &str) -> String
 /// What has become of a plan.
 pub(super) fn outcome(name: &TopicPartition, response: &Response) -> String {
     match response {
-        Response::Done { steps, leader } => {
+        Response::Done { steps, leader, needs_next_plan } => {
             let end = match leader {
+                Some(leader) if *needs_next_plan => {
+                    format!("{name} is led by broker {leader}, but still lacks records. Run this command again.")
+                }
                 Some(leader) => format!("{name} is recovered, and broker {leader} leads it."),
                 None => format!("{name} has no leader yet. Run this command again."),
             };
