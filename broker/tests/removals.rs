@@ -59,7 +59,7 @@ const BARE_CALLS: [&str; 9] = [
 ];
 
 /// The files that have such calls, how many, and what they touch.
-const WITHOUT_REASON: [(&str, usize, &str); 21] = [
+const WITHOUT_REASON: [(&str, usize, &str); 22] = [
     ("node/replica/src/store_access.rs", 1, "objects; it takes a reason"),
     ("node/replica/src/store_access/chunk.rs", 1, "the cache"),
     ("node/replica/src/replica/directories.rs", 1, "a note"),
@@ -73,6 +73,7 @@ const WITHOUT_REASON: [(&str, usize, &str); 21] = [
     ("src/cli/local/directory.rs", 3, "the temporary directory of `milena dev`"),
     ("src/cli/tools.rs", 1, "a link to the binary"),
     ("storage/src/log.rs", 1, "a snapshot"),
+    ("storage/src/log/epochs.rs", 1, "the checkpoint of the leader epochs"),
     ("storage/src/log/move_to.rs", 1, "a note"),
     ("storage/src/log/synced_mark.rs", 1, "a note"),
     ("storage/src/log/tiered.rs", 1, "a snapshot"),

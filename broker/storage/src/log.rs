@@ -176,6 +176,7 @@ impl Log {
             log_end_offset: loaded.log_end_offset,
             first_unstable_offset: None,
             first_dirty_offset,
+            is_end_known: true,
             may_have_holes: open.may_have_holes() || loaded.report.has_unlisted_holes,
             vanished: (!loaded.vanished.is_empty()).then(|| loaded.vanished.into()),
             leader_epochs: Arc::clone(&leader_epochs),

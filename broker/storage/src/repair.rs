@@ -126,7 +126,7 @@ impl DamagedLog {
         let read = || {
             let file = self.disk.open(&path, Open::Read)?;
             let len = file.len()?;
-            Ok((len, sound_runs(&*file, len, base_offset..limit, end_offset)?))
+            Ok((len, sound_runs(&*file, len, base_offset..limit, end_offset, self.is_compacted)?))
         };
         let (len, runs) = read().map_err(DiskError::new("read", &path))?;
 

@@ -64,6 +64,8 @@ pub(crate) struct View {
     pub(crate) log_start_offset: Offset,
     pub(crate) lost_from: Option<Offset>,
     pub(crate) log_end_offset: Offset,
+    /// False if `log_end_offset` is only the limit of the last segment, because the log could not be opened.
+    pub(crate) is_end_known: bool,
     pub(crate) first_unstable_offset: Option<Offset>,
     pub(crate) first_dirty_offset: Option<Offset>,
     /// No record from this offset on has made compaction remove an older one.
@@ -539,7 +541,9 @@ impl View {
 
     /// Whether a hole between a segment and the next one is no sign of damage.
     pub(crate) fn may_end_early(&self, index: usize) -> bool {
-        let is_wide = |segment: &Arc<Segment>| self.end_of(index + 1) - segment.base_offset() >= WIDE_GAP;
+        let has_next_end = self.is_end_known || !self.is_active(index + 1);
+        let end = self.end_of(index + usize::from(has_next_end));
+        let is_wide = |segment: &Arc<Segment>| end - segment.base_offset() >= WIDE_GAP;
         (self.may_have_holes || self.segments.get(index).is_some_and(is_wide)) && !self.precedes_vanished(index)
     }
 

@@ -140,6 +140,19 @@ impl Written {
     }
 }
 
+/// The batch after the zeros had a right checksum and the offset 0, so its records moved there.
+#[test]
+fn a_batch_whose_offset_is_zeroed_does_not_move() {
+    let written = write("p p p p p p p");
+    for (path, range, header) in written.batches.iter().filter(|(path, ..)| *path == written.batches[0].0).skip(1) {
+        let disk = written.disk.fork();
+        let mut bytes = disk.bytes(path).unwrap();
+        bytes[..range.start + 8].fill(0);
+        disk.set_bytes(path, &bytes);
+        written.check(&disk, 0..header.next_offset(), &format!("up to offset {}", header.base_offset));
+    }
+}
+
 #[test]
 fn a_changed_bit_costs_one_batch() {
     let written = write("p p p p p e p");

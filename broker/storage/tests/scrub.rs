@@ -101,8 +101,8 @@ impl Replica {
         damage.iter().all(|damage| self.mend(Aim::Damage(damage.base_offset), source).unwrap())
     }
 
-    /// Mends a log that a start refuses, and opens it.
-    fn mend_refused(&mut self, aim: Aim, source: &Replica) {
+    /// Reads a log that a start refuses.
+    fn read_refused(&self) -> LogReader {
         assert!(self.opener.try_open().is_err());
         let (dir, is_compacted) = (self.opener.dir.clone(), self.opener.first_dirty_offset.is_some());
         let closed = ClosedLog {
@@ -115,8 +115,12 @@ impl Replica {
         };
         let log_dir =
             LogDir::open(Arc::new(self.disk.clone()), Arc::clone(&self.opener.descriptors), Path::new("/data"));
-        let reader = log_dir.unwrap().read_closed(&closed).unwrap();
-        build(&reader, aim, &self.opener, source).unwrap().unwrap().leave_for_start().unwrap();
+        log_dir.unwrap().read_closed(&closed).unwrap()
+    }
+
+    /// Mends a log that a start refuses, and opens it.
+    fn mend_refused(&mut self, aim: Aim, source: &Replica) {
+        build(&self.read_refused(), aim, &self.opener, source).unwrap().unwrap().leave_for_start().unwrap();
         self.log = self.opener.open();
     }
 
@@ -233,6 +237,27 @@ pub(crate) fn keyed(key: &str, value: Option<&str>) -> bytes::BytesMut {
     let mut builder = BatchBuilder::new();
     builder.append(NOW, Some(key.as_bytes()), value.map(str::as_bytes), []);
     builder.build().unwrap()
+}
+
+/// A zeroed block ended inside the offset of a batch, which no checksum covers. The repair kept that batch at the lower offset, in
+/// the place of a committed record.
+#[test]
+fn a_batch_whose_offset_is_partly_zeroed_is_copied_again() {
+    let mut log = Replica::new(1 << 20, false).log;
+    for value in ["a", "b", "c", "d", "e", "f"] {
+        // With so many records, the last byte of an offset is a lower offset in the same segment.
+        append_batch(&mut log, batch(NOW, &[value; 130])).unwrap();
+    }
+    let bytes = read_bytes(&log.reader(), 0);
+    let size = bytes.len() / 6;
+    let source = Replica::of(&bytes, 1 << 20, false, 0..0);
+
+    for end in (1..4).flat_map(|index| [index * size + 7, index * size + 8]) {
+        let mut replica = Replica::of(&bytes, 4 * size as i32, false, 0..0);
+        replica.change(&replica.files("log")[0], |bytes| bytes[..end].fill(0));
+        assert!(replica.heal(&source), "{end} zeros");
+        assert!(replica.bytes() == bytes, "{end} zeros");
+    }
 }
 
 #[test]
@@ -403,6 +428,22 @@ fn a_log_that_a_start_refuses_is_mended_for_the_next_one() {
 
     replica.mend_refused(Aim::Refused(end - 1, end), &source);
     assert!(replica.bytes() == source.bytes());
+}
+
+/// The unknown end of the last segment made the hole before it look like a wide gap, and the replica stayed offline.
+#[test]
+fn a_refused_log_gets_back_the_segment_before_its_last_one() {
+    let (mut replica, source, _) = pair(1, false);
+    let (files, end) = (replica.files("log"), replica.log.log_end_offset());
+    replica.disk.remove_file(&files[files.len() - 2]).unwrap();
+    replica.opener.recovery_point = replica.log.reader().segment_around(end).start - 1;
+    replica.disk.crash(Crash::Process);
+
+    let digest = replica.read_refused().digest(&question(end, Method::Batches), 1_000, &mut |_| true).unwrap();
+    let [damage] = &digest.damage[..] else { panic!("{:?}", digest.damage) };
+    replica.mend_refused(Aim::Refused(damage.base_offset, replica.opener.recovery_point), &source);
+    assert!(replica.log.log_end_offset() >= replica.opener.recovery_point);
+    assert!(source.bytes().starts_with(&replica.bytes()));
 }
 
 #[test]

@@ -1,11 +1,14 @@
 //! Begins a leader epoch, and writes and syncs `leader-epoch-checkpoint`.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use milena_protocol::types::LeaderEpoch;
 
 use super::Log;
 use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
+use crate::disk::{Disk, Open};
 use crate::error::{DiskError, StorageError};
 use crate::removal::{self, Reason};
 
@@ -45,14 +48,23 @@ impl Log {
     }
 
     /// Syncs the leader epoch checkpoint. Recovery rebuilds a torn checkpoint from the batches, which an empty log does not have.
-    /// Ignores a full disk, because retention must still free space.
+    /// A full disk is no error, because retention must still free space.
     pub(super) fn keep_last_epoch(&mut self) -> Result<(), DiskError> {
         let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let written = self.place.disk().replace(&path, &checkpoint::encode_epochs(&self.leader_epochs));
-        match written.map_err(DiskError::new("write", &path)) {
-            Err(error) if !error.is_full() => Err(self.broken(error)),
-            _ => Ok(()),
+        let bytes = checkpoint::encode_epochs(&self.leader_epochs);
+        let disk = self.place.disk();
+        let mut written = disk.replace(&path, &bytes).map_err(DiskError::new("write", &path));
+
+        // The old file must not stay, or the next start would take the deleted segments for lost. Its blocks need no new space.
+        if written.as_ref().is_err_and(DiskError::is_full) {
+            written = overwrite(disk, &path, &bytes).map_err(DiskError::new("write", &path));
+            self.unsynced.add_name();
         }
+        if written.as_ref().is_err_and(DiskError::is_full) {
+            self.leader_epochs_unwritten = true;
+            written = self.sync_first_epoch();
+        }
+        written.map_err(|error| self.broken(error))
     }
 
     /// Makes the shortened epochs durable, so that no start takes segments that were removed on purpose for lost.
@@ -67,4 +79,11 @@ impl Log {
         self.unsynced.add_name();
         Ok(())
     }
+}
+
+fn overwrite(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = disk.open(path, Open::Create)?;
+    file.write_all_at(bytes, 0)?;
+    file.truncate(bytes.len() as u64)?;
+    file.sync_data()
 }

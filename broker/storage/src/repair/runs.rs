@@ -29,8 +29,27 @@ pub(super) fn sound_runs(
     len: u64,
     offsets: Range<Offset>,
     end_offset: Offset,
+    is_compacted: bool,
 ) -> io::Result<Vec<Run>> {
-    let mut runs = all_runs(file, 0..len, &offsets)?;
+    let found = all_runs(file, 0..len, &offsets)?;
+
+    // Bad bytes may end inside the base offset of the next batch. That batch then stands alone, at a lower offset than it had.
+    let mut runs = Vec::<Run>::new();
+    for (index, run) in found.iter().enumerate() {
+        let (position, floor) = runs.last().map_or((0, offsets.start), |before| (before.bytes.end, before.offsets.end));
+        let next = match found.get(index + 1) {
+            Some(next) if next.bytes.start == run.bytes.end && !next.begins_with_old_message => {
+                Some(next.offsets.start)
+            }
+            None if run.bytes.end == len => Some(end_offset),
+            _ => None,
+        };
+        let is_unconfirmed = run.bytes.start > position && run.batches == 1 && next != Some(run.offsets.end);
+        let is_moved = run.offsets.start == floor || (!is_compacted && next > Some(run.offsets.end));
+        if !(is_unconfirmed && is_moved) {
+            runs.push(run.clone());
+        }
+    }
 
     // If two runs contradict each other, the one that an end of the segment confirms stays, or else the longer one.
     runs.sort_by_key(|run| {

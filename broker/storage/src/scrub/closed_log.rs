@@ -57,6 +57,7 @@ impl ClosedLog {
             log_start_offset: self.log_start_offset.max(first.base_offset()),
             lost_from: None,
             log_end_offset: self.log_end_offset.unwrap_or(last.base_offset().saturating_add(1 << 31)),
+            is_end_known: self.log_end_offset.is_some(),
             first_unstable_offset: None,
             first_dirty_offset: self.first_dirty_offset,
             keys_end: 0,

@@ -2,7 +2,7 @@
 //!
 //! No checksum covers a batch's offset, so a batch counts only if the next one does not contradict it. After bad bytes the search
 //! goes on byte by byte. It could find a batch inside the value of a record, so what it finds must lead to an entry of the index,
-//! or to the end of the file.
+//! or to the end of the file. The bad bytes may also end inside the offset of the next batch, so that batch must fit what follows it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,6 +39,8 @@ pub(super) struct Survey {
     /// Whether a gap between two batches ends a run.
     pub(super) splits_at_gaps: bool,
     may_end_early: bool,
+    may_have_holes: bool,
+    is_active: bool,
 }
 
 /// The batches from one position up to bad bytes.
@@ -59,6 +61,8 @@ impl Survey {
             indexes: Indexes::read(&segment)?,
             splits_at_gaps: false,
             may_end_early: view.may_end_early(index) && !view.is_active(index),
+            may_have_holes: view.may_have_holes,
+            is_active: view.is_active(index),
             segment,
         })
     }
@@ -74,7 +78,7 @@ impl Survey {
         let (mut runs, mut position, mut is_certain) = (Vec::<Run>::new(), part.start, true);
         while position < part.end {
             let floor = runs.last().map_or(self.offsets.start, |run| run.offsets.end);
-            let chain = self.chain(position..part.end, floor, pace)?;
+            let chain = self.chain(position..part.end, floor, position > part.start, pace)?;
             let is_trusted = is_certain || chain.is_indexed || chain.bad_position.is_none();
             if is_trusted {
                 runs.extend(chain.runs);
@@ -97,7 +101,22 @@ impl Survey {
         is_followed.then_some(bad + header.size_in_bytes() as u64)
     }
 
-    fn chain(&self, part: Range<u64>, mut floor: Offset, pace: &mut Pace<'_>) -> Result<Chain, ScrubError> {
+    /// Whether the first batch after bad bytes may have had a higher offset. `next` is the offset that follows it, if that is known.
+    fn is_moved(&self, batch: &Run, floor: Offset, next: Option<Offset>) -> bool {
+        if next == Some(batch.offsets.end) {
+            return false;
+        }
+        // The bad bytes have held at least one offset.
+        batch.offsets.start == floor || (!self.may_have_holes && next > Some(batch.offsets.end))
+    }
+
+    fn chain(
+        &self,
+        part: Range<u64>,
+        mut floor: Offset,
+        mut follows_bad_bytes: bool,
+        pace: &mut Pace<'_>,
+    ) -> Result<Chain, ScrubError> {
         let mut scan = BatchScan::new(&self.file, self.size).starting_at(part.start, PIECE_BYTES);
         let (mut chain, mut held) = (Chain::default(), None::<(Run, bool)>);
         loop {
@@ -119,6 +138,12 @@ impl Survey {
                 offsets: header.base_offset..header.next_offset(),
             };
 
+            // An old message does not tell its first offset.
+            let next = batch.is_some().then_some(run.offsets.start);
+            if held.is_some() && std::mem::take(&mut follows_bad_bytes) {
+                held.take_if(|(before, _)| self.is_moved(before, floor, next));
+            }
+
             // Of two batches that contradict each other, the first is right if it continues the one before it.
             let contradicts = held.as_ref().is_some_and(|(before, _)| run.offsets.start < before.offsets.end);
             let is_misplaced = run.offsets.start < floor || run.offsets.end > self.offsets.end;
@@ -135,6 +160,11 @@ impl Survey {
                 let may_join = !self.splits_at_gaps || batch.is_none() || run.offsets.start == floor;
                 held = Some((run, may_join));
             }
+        }
+
+        if follows_bad_bytes {
+            let has_known_end = chain.bad_position.is_none() && !self.is_active && !self.may_end_early;
+            held.take_if(|(last, _)| self.is_moved(last, floor, has_known_end.then_some(self.offsets.end)));
         }
         if let Some((last, may_join)) = held {
             chain.push(last, may_join);

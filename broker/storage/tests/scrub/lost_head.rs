@@ -63,3 +63,26 @@ fn deleted_records_are_not_lost_ones() {
         assert_eq!(replica.log.reader().lost_from(), None, "seed {seed}");
     }
 }
+
+/// The leader epochs could not be written, so the next start took the deleted segments for lost. A joined broker then kept the
+/// replica offline for good.
+#[test]
+fn retention_that_empties_a_log_on_a_full_disk_leaves_no_loss() {
+    for seed in 0..SEEDS {
+        let (mut replica, ..) = pair(1, false);
+        let end = replica.log.log_end_offset();
+        let last_epoch = replica.log.position().last_epoch;
+        let can_overwrite = seed % 2 == 0;
+        if can_overwrite {
+            replica.disk.leave_room(Some(0));
+        } else {
+            replica.disk.fail_after(0, Fault::FullOfData);
+        }
+        replica.log.delete_records(end, end, Reason::DeleteRecords).unwrap();
+        replica.log.run_retention(NOW, end).unwrap().unwrap();
+
+        replica.reopen(Crash::Power(seed));
+        assert_eq!(replica.log.reader().lost_from(), None, "seed {seed}");
+        assert!(!can_overwrite || replica.log.position().last_epoch == last_epoch, "seed {seed}");
+    }
+}
