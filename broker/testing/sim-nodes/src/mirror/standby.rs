@@ -17,10 +17,10 @@ use super::commands::ASK_AGAIN;
 use super::observer::bounds;
 use super::pair::{Pair, other};
 use super::{break_both, break_one};
-use crate::faults;
 use crate::host::{SOURCE, at, within};
 use crate::simulation::Clients;
 use crate::world::Kind;
+use crate::{faults, process};
 
 /// The steps of the application between two events.
 const STEPS: usize = 12;
@@ -92,7 +92,9 @@ async fn disaster(pair: &Arc<Pair>, primary: i32, application: &mut Application,
     at(standby, application.work(STEPS)).await;
     if rand::random_ratio(2, 3) {
         at(standby, application.delete_oldest_key()).await;
-        for _ in 0..(pair.patience() / 4 + CLEANING).as_secs() {
+        // The writes take long on a slow network, so the clock decides, and not their number.
+        let end = process::now() + pair.patience() / 4 + CLEANING;
+        while process::now() < end {
             at(standby, application.touch(TABLE)).await;
             sleep(Duration::from_secs(1)).await;
         }
