@@ -148,6 +148,29 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
     until_values(site, "old", &["second", "third"])
 }
 
+/// The last leader's recovery cut its log at a missing segment above the recovery point. Kafka's controller elected it, and the
+/// other replica truncated committed records.
+pub(super) fn cut_log(site: &mut Site) -> Outcome {
+    begin(site)?;
+    create_topic(site, "cut", &format!("--replica-assignment {MILENA}:{KAFKA} --config segment.ms=1"))?;
+    for line in ["first\n", "second\n", "third\n"] {
+        write(site, MILENA, "cut", "-1", line)?;
+    }
+    site.stop(&[KAFKA])?;
+    site.kill(&[MILENA])?;
+    let dir = site.node(MILENA).data_dir();
+    fs::remove_file(dir.join(format!("cut-0/{:020}.log", 1)))?;
+    fs::write(dir.join("recovery-point-offset-checkpoint"), "0\n0\n")?;
+
+    site.launch(Milena, &[MILENA])?;
+    site.launch(super::Kafka, &[KAFKA])?;
+    until_warned(site)?;
+    site.node_mut(KAFKA).until_it_answers()?;
+    until(|| tool(site, "leader-election --election-type unclean --topic cut --partition 0"))?;
+    until_partition(site, (MILENA, "cut"), "is whole", |it| it.isr_nodes.len() == 2)?;
+    until_values(site, "cut", &["first", "second", "third"])
+}
+
 /// Milena replaces a Kafka whose disk has failed, and is killed while the controller still refuses its registration.
 pub(super) fn new_disk(site: &mut Site) -> Outcome {
     begin(site)?;

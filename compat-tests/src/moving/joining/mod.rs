@@ -65,6 +65,7 @@ const CASES: &[(&str, Case)] = &[
     ("lost-log-4.4", (PAIR, logs::lost_log)),
     ("lost-log-3.9", (Layout { release: V3_9_1, ..PAIR }, logs::lost_log)),
     ("lost-segment-4.4", (PAIR, logs::lost_segment)),
+    ("cut-log-4.4", (PAIR, logs::cut_log)),
     ("new-disk-4.4", (PAIR, logs::new_disk)),
     ("mistakes-4.4", (PAIR, steps::mistakes)),
     ("rule-newest-fetch", (PAIR, rules::only_the_newest_fetch_is_answered)),

@@ -112,6 +112,8 @@ pub struct OpenedLog {
     pub log: Log,
     /// From `replication-offset-checkpoint`, 0 if it is not listed.
     pub high_watermark: Offset,
+    /// Whether recovery has cut off valid batches, because they followed a gap or corrupt bytes.
+    pub has_lost_batches: bool,
 }
 
 /// Opens a partition's log where it lies in a log dir, or creates it there.
@@ -412,19 +414,18 @@ impl Directories {
         let checkpointed =
             self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::HighWatermark, &load.topic_partition));
         let name = load.topic_partition.clone();
-        let log = self.open_with(log_dir, load, image, LogDir::load_one).inspect_err(|error| {
+        let opened = self.open_with(log_dir, load, image, LogDir::load_one).inspect_err(|error| {
             self.all[log_dir].unopened.lock().insert(name.clone());
             self.on_open_failure(log_dir, error);
         })?;
         self.all[log_dir].unopened.lock().remove(&name);
-        Ok(OpenedLog { log, high_watermark: checkpointed.flatten().unwrap_or(0) })
+        Ok(OpenedLog { high_watermark: checkpointed.flatten().unwrap_or(0), ..opened })
     }
 
     /// Creates a log: whatever the checkpoints say of an earlier one of that name, it begins anew.
     pub fn create_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
-        let log = self.open_with(log_dir, load, image, LogDir::create_one);
-        let log = log.inspect_err(|error| self.on_open_failure(log_dir, error))?;
-        Ok(OpenedLog { log, high_watermark: 0 })
+        self.open_with(log_dir, load, image, LogDir::create_one)
+            .inspect_err(|error| self.on_open_failure(log_dir, error))
     }
 
     /// An empty copy of a partition that moves there; `None` if it cannot be made, which is logged.
@@ -479,7 +480,7 @@ impl Directories {
         load: LoadLog,
         image: &MetadataImage,
         open: OpenIn,
-    ) -> Result<Log, StorageError> {
+    ) -> Result<OpenedLog, StorageError> {
         let guard = self.all[log_dir].dir.read();
         let dir = guard.as_ref().ok_or(StorageError::Offline)?;
         let name = load.topic_partition.clone();
@@ -529,7 +530,11 @@ impl Directories {
                 report.truncated_bytes, log.log_end_offset()
             );
         }
-        Ok(log)
+        Ok(OpenedLog {
+            log,
+            high_watermark: 0,
+            has_lost_batches: report.bytes_set_aside + report.bytes_without_room > 0,
+        })
     }
 
     /// Room on the disk of a log dir; `None` if it cannot be told.

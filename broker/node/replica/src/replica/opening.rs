@@ -256,9 +256,12 @@ impl Replicas {
                         "The log of {topic_partition} ends at offset {end}, but it had been flushed to disk up to \
                          offset {stored}. The missing records are lost unless another replica or a backup has them"
                     );
-                    if !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
-                        self.host.set_stale(place, Some(Stale::LostLog));
-                    }
+                }
+
+                // Kafka's controller compares no logs. It would elect this one, and the others would truncate theirs.
+                let is_shorter = end < stored || (image.is_joined && opened.has_lost_batches);
+                if is_shorter && !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
+                    self.host.set_stale(place, Some(Stale::LostLog));
                 }
                 opened
             }

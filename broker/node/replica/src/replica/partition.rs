@@ -110,7 +110,7 @@ pub struct Partition {
 impl Partition {
     /// A partition whose log is open in this log dir; nobody leads it yet.
     pub fn new(host: &Arc<Host>, topic_id: Uuid, log_dir: usize, opened: OpenedLog, settings: Settings) -> Arc<Self> {
-        let OpenedLog { mut log, high_watermark } = opened;
+        let OpenedLog { mut log, high_watermark, .. } = opened;
         let core = PartitionCore::new(host.id, settings, log.position(), high_watermark);
         // Until the log knows the high watermark, readers wait for transactions that have ended.
         log.on_high_watermark(core.published().high_watermark);
