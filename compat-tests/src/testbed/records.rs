@@ -21,7 +21,7 @@ use rdkafka::{
 use super::{
     PARTITIONS,
     java::JavaClient,
-    nodes::{Nodes, PATIENCE, until},
+    nodes::{Nodes, PATIENCE, until, until_within},
 };
 use crate::{
     Outcome,
@@ -33,6 +33,8 @@ use crate::{
 
 pub(crate) const TOPIC: &str = "records";
 
+/// Longer than the timeouts within a client's thread, which give better messages.
+const CLIENT_END_TIMEOUT: Duration = Duration::from_mins(5);
 const PRODUCERS: usize = 2;
 /// So many records of a producer are waiting for their acknowledgements at most.
 const IN_FLIGHT: i32 = 500;
@@ -99,7 +101,7 @@ impl Records {
         self.stop.store(true, Ordering::Release);
         let mut all_produced = Vec::new();
         for producer in self.producers {
-            all_produced.push(producer.join().map_err(|_| "a producer panicked")??);
+            all_produced.push(join("a producer", producer, CLIENT_END_TIMEOUT)??);
         }
         if let Some(java) = &mut self.java {
             all_produced.push(java.finish_producing()?);
@@ -121,7 +123,7 @@ impl Records {
         }
         let ends: Vec<i64> = reads.iter().map(|read| read.records.len() as i64).collect();
         *self.ends.lock().map_err(|_| "a client panicked")? = Some(ends.clone());
-        let mut all_consumed = vec![self.consumer.join().map_err(|_| "the consumer panicked")??];
+        let mut all_consumed = vec![join("the consumer", self.consumer, CLIENT_END_TIMEOUT)??];
         if let Some(java) = self.java {
             all_consumed.push(java.finish_consuming(&ends)?);
         }
@@ -138,6 +140,14 @@ impl Records {
             acknowledged => Ok(acknowledged),
         }
     }
+}
+
+/// Waits for a client's thread. librdkafka can deadlock, and its timeouts then never expire.
+fn join<T>(client: &str, thread: JoinHandle<T>, timeout: Duration) -> Outcome<T> {
+    let has_ended =
+        || if thread.is_finished() { Ok(()) } else { Err("see \"Known problems of clients\" in the manual".into()) };
+    until_within(timeout, &format!("{client} ends"), has_ended)?;
+    thread.join().map_err(|_| format!("{client} panicked").into())
 }
 
 /// What a producer has learned.
@@ -292,5 +302,21 @@ fn consume(bootstrap: &str, ends: &Mutex<Option<Vec<i64>>>) -> Outcome<Consumed>
         } else {
             last = Instant::now();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// A consumer deadlocked inside librdkafka, and the round never ended.
+    #[test]
+    fn a_client_that_never_ends_fails_the_round() {
+        let (_never_sent, receiver) = mpsc::channel::<()>();
+        let error = join("the consumer", thread::spawn(move || receiver.recv()), Duration::ZERO).unwrap_err();
+        assert!(error.to_string().contains("the consumer ends"), "{error}");
+        assert_eq!(join("a producer", thread::spawn(|| 7), CLIENT_END_TIMEOUT).unwrap(), 7);
     }
 }
