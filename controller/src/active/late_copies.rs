@@ -1,4 +1,4 @@
-//! Recognises an administrator's operation that may have arrived after its own retry.
+//! Recognises an administrator's operation or a broker's registration that may have arrived after its own retry.
 //!
 //! A proxy can deliver a request after the forwarding node has given up and sent it again. That copy could delete a topic that was
 //! created since, or restore an ACL that was removed. So an operation that changes something is refused if an equal one may have been
@@ -47,6 +47,8 @@ impl LateCopies {
 pub(super) fn checksum(operation: &Operation) -> Option<u32> {
     let mut same = match operation {
         Operation::Charged { operation, .. } => return checksum(operation),
+        // A late registration of a process that has ended would replace that of its successor. So all of one broker count as equal.
+        Operation::RegisterBroker { request, .. } => return Some(crc32c::crc32c(&request.broker_id.0.to_be_bytes())),
         Operation::DeleteTopics { .. }
         | Operation::AlterConfigs { .. }
         | Operation::IncrementalAlterConfigs { .. }
@@ -75,7 +77,8 @@ pub(super) fn checksum(operation: &Operation) -> Option<u32> {
 mod tests {
     use std::time::Duration;
 
-    use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
+    use kafka_protocol::messages::{BrokerId, BrokerRegistrationRequest, DeleteTopicsRequest, TopicName};
+    use uuid::Uuid;
 
     use super::*;
 
@@ -91,6 +94,23 @@ mod tests {
     #[test]
     fn a_retry_with_a_shorter_timeout_is_the_same_operation() {
         assert_eq!(deletion(0), deletion_within(0, 1_900));
+    }
+
+    /// A proxy delivered the registration of a process that had died. It replaced that of the running process, which then exited.
+    #[test]
+    fn a_registration_is_refused_if_another_process_of_that_broker_has_overtaken_it() {
+        let registration = |id, process| {
+            let request = BrokerRegistrationRequest::default().with_broker_id(BrokerId(id));
+            let request = request.with_incarnation_id(Uuid::from_u128(process));
+            checksum(&Operation::RegisterBroker { version: 4, request }).unwrap()
+        };
+        let start = Instant::now();
+        let at = |second| start + Duration::from_secs(second);
+        let mut copies = LateCopies::new(at(0));
+
+        assert!(copies.admit(registration(2, 11), Some(at(5)), at(6)));
+        assert!(!copies.admit(registration(2, 10), Some(at(1)), at(7)));
+        assert!(copies.admit(registration(3, 20), Some(at(1)), at(7)));
     }
 
     #[test]
