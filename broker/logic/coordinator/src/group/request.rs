@@ -31,6 +31,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
 use crate::shard::Client;
+use crate::shard::Millis;
 
 /// A question to the groups of one partition.
 #[derive(Clone, Debug)]
@@ -199,6 +200,8 @@ pub enum ShareStateRequest {
     },
     /// Reports the result of an [`Initialization`].
     Initialized {
+        /// See [`Initialization::heartbeat_at`].
+        heartbeat_at: Option<Millis>,
         /// These partitions can be assigned now.
         done: Vec<(Uuid, i32)>,
         /// The next heartbeat initializes these again, unless they had state before.
@@ -228,6 +231,8 @@ pub struct Initialization {
     pub group: Arc<str>,
     /// The group epoch.
     pub state_epoch: i32,
+    /// When a heartbeat began this attempt; `None` if an administrator did.
+    pub heartbeat_at: Option<Millis>,
     /// The start offset of each partition. -1 leaves it to `share.auto.offset.reset`.
     pub start_offsets: BTreeMap<(Uuid, i32), Offset>,
 }

@@ -43,7 +43,7 @@ impl ShareGroups {
     pub async fn alter(&self, initialization: &Initialization) -> Result<Failures, StateError> {
         let failures = self.initialize(initialization).await;
         let (failed, done) = initialization.start_offsets.keys().partition(|it| failures.contains_key(it));
-        self.ask(&initialization.group, ShareStateRequest::Initialized { done, failed }).await?;
+        self.ask(&initialization.group, ShareStateRequest::Initialized { heartbeat_at: None, done, failed }).await?;
         Ok(failures)
     }
 
@@ -86,14 +86,15 @@ impl ShareGroups {
     /// All partitions succeed or none.
     async fn begin_reading(&self, initialization: &Initialization) {
         let (group, all) = (&initialization.group, initialization.start_offsets.keys().copied().collect());
+        let heartbeat_at = initialization.heartbeat_at;
         let report = match self.first_failure(initialization).await {
-            None => ShareStateRequest::Initialized { done: all, failed: Vec::new() },
+            None => ShareStateRequest::Initialized { heartbeat_at, done: all, failed: Vec::new() },
             Some(StateError { error, .. }) => {
                 tracing::warn!(
                     target: "kafka.coordinator.group",
                     "Cannot initialize the partitions of share group {group}; retrying at its next heartbeat: {error}"
                 );
-                ShareStateRequest::Initialized { done: Vec::new(), failed: all }
+                ShareStateRequest::Initialized { heartbeat_at, done: Vec::new(), failed: all }
             }
         };
         // If the group does not hear of it, it begins again later.
@@ -105,7 +106,7 @@ impl ShareGroups {
         let partitions: Vec<_> = all.start_offsets.clone().into_iter().collect();
         for some in partitions.chunks(SIDE_BY_SIDE) {
             let start_offsets = some.iter().copied().collect();
-            let some = Initialization { group: Arc::clone(&all.group), state_epoch: all.state_epoch, start_offsets };
+            let some = Initialization { group: Arc::clone(&all.group), start_offsets, ..*all };
             if let Some(failure) = self.initialize(&some).await.into_values().next() {
                 return Some(failure);
             }
@@ -113,7 +114,7 @@ impl ShareGroups {
         None
     }
 
-    async fn initialize(&self, Initialization { group, state_epoch, start_offsets }: &Initialization) -> Failures {
+    async fn initialize(&self, Initialization { group, state_epoch, start_offsets, .. }: &Initialization) -> Failures {
         let partitions: Vec<_> = start_offsets.keys().copied().collect();
         let initialize = |key: SharePartitionKey| async move {
             self.states.initialize(&key, *state_epoch, start_offsets[&(key.topic_id, key.partition)]).await

@@ -34,9 +34,16 @@ pub(super) type ShareGroup = ModernGroup<Share>;
 
 type Draft<'a> = draft::Draft<'a, ShareGroup>;
 
+/// The group waits for the share coordinator.
+#[derive(Clone, Copy, Debug)]
+pub struct Wait {
+    since: Millis,
+    until: Millis,
+}
+
 impl Kind for Share {
-    /// The topics whose state is being initialized or deleted, and when the group stops waiting for that.
-    type Soft = SmallMap<Uuid, Millis>;
+    /// The topics whose state is being initialized or deleted.
+    type Soft = SmallMap<Uuid, Wait>;
 
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
         GroupRecord::Share { group, entry }

@@ -2,7 +2,8 @@
 //!
 //! State comes and goes in three steps: the group notes its intention, the broker asks the share coordinator, and the group
 //! notes the result. A topic is left alone between the first and the third step, at most for
-//! `group.share.initialize.retry.interval.ms`. Then a heartbeat begins again.
+//! `group.share.initialize.retry.interval.ms`. Then a heartbeat begins again, and only the result of that attempt counts. Otherwise
+//! it could reset a partition that members already read. Each such attempt gets twice the time, so that slow ones succeed too.
 //!
 //! When the group first initializes a topic, it records all its partitions. A later partition counts as added: it has only new
 //! records, and begins at offset 0.
@@ -16,7 +17,7 @@ use uuid::Uuid;
 
 use super::assignor::{PartitionSet, of_topic};
 use super::heartbeat::{each, raise_epoch};
-use super::{Draft, ShareGroup};
+use super::{Draft, ShareGroup, Wait};
 use crate::group::draft::Draftable as _;
 use crate::group::error::GroupError;
 use crate::group::modern::grouped;
@@ -24,7 +25,7 @@ use crate::group::record::modern::Entry;
 use crate::group::record::share::{NamedPartitions, NamedTopic, Partitions, StatePartitions};
 use crate::group::request::{GroupReply, Initialization, ShareStateRequest, ShareStateStep};
 use crate::group::{At, GroupShard};
-use crate::shard::Outcome;
+use crate::shard::{Millis, Outcome};
 use crate::weight::{Weigh as _, fits};
 
 /// The start offset that leaves the choice to `share.auto.offset.reset`.
@@ -105,7 +106,7 @@ pub(super) fn initialize_missing(draft: &mut Draft<'_>, topics: &BTreeSet<Arc<st
     let (at, states) = (draft.at, States::of(&draft.group));
     let (mut start_offsets, mut is_complete) = (BTreeMap::new(), true);
     for topic in topics.iter().filter_map(|name| at.image.topics.by_name(name)) {
-        let is_busy = draft.group.soft.get(&topic.id).is_some_and(|until| at.now < *until);
+        let is_busy = draft.group.soft.get(&topic.id).is_some_and(|wait| at.now < wait.until);
         let all = topic.partitions.keys().map(|index| (topic.id, *index));
         for partition in all.filter(|partition| !states.initialized.contains(partition)) {
             is_complete = false;
@@ -118,7 +119,8 @@ pub(super) fn initialize_missing(draft: &mut Draft<'_>, topics: &BTreeSet<Arc<st
     if is_complete {
         draft.set_checked();
     }
-    (!start_offsets.is_empty()).then(|| begin_initialization(draft, start_offsets))
+    (!start_offsets.is_empty())
+        .then(|| Initialization { heartbeat_at: Some(at.now), ..begin_initialization(draft, start_offsets) })
 }
 
 /// Decides the first or the third step for an administrator, or the third one for a heartbeat.
@@ -163,10 +165,12 @@ pub(in crate::group) fn decide(
             let partitions = begin_deletion(&mut draft, &topics);
             draft.finish(Some(reply(ShareStateStep::Partitions(partitions))))
         }),
-        ShareStateRequest::Initialized { done, failed } => Draft::existing(shard, name, at).map(|mut draft| {
-            end_initialization(&mut draft, &done, &failed);
-            draft.finish(Some(reply(ShareStateStep::Done)))
-        }),
+        ShareStateRequest::Initialized { heartbeat_at, done, failed } => {
+            Draft::existing(shard, name, at).map(|mut draft| {
+                end_initialization(&mut draft, heartbeat_at, &done, &failed);
+                draft.finish(Some(reply(ShareStateStep::Done)))
+            })
+        }
         ShareStateRequest::Deleted(topics) => Draft::existing(shard, name, at).map(|mut draft| {
             end_deletion(&mut draft, &topics);
             draft.finish(Some(reply(ShareStateStep::Done)))
@@ -229,15 +233,27 @@ fn begin_initialization(draft: &mut Draft<'_>, start_offsets: BTreeMap<(Uuid, i3
     states.write(draft);
 
     wait_for(draft, &topics);
-    Initialization { group: Arc::clone(&draft.name), state_epoch: draft.group.epoch.epoch, start_offsets }
+    Initialization {
+        group: Arc::clone(&draft.name),
+        state_epoch: draft.group.epoch.epoch,
+        heartbeat_at: None,
+        start_offsets,
+    }
 }
 
 /// A partition whose deletion has begun meanwhile stays uninitialized. One that failed stays in the record: it may have state.
-fn end_initialization(draft: &mut Draft<'_>, done: &[(Uuid, i32)], failed: &[(Uuid, i32)]) {
+fn end_initialization(
+    draft: &mut Draft<'_>,
+    heartbeat_at: Option<Millis>,
+    done: &[(Uuid, i32)],
+    failed: &[(Uuid, i32)],
+) {
     let mut states = States::of(&draft.group);
+    let is_newest =
+        |topic| heartbeat_at.is_none() || heartbeat_at == draft.group.soft.get(topic).map(|wait| wait.since);
     let ended = done.iter().chain(failed).filter(|partition| states.initializing.contains(*partition));
-    let topics: BTreeSet<Uuid> = ended.map(|(topic, _)| *topic).collect();
-    for partition in done {
+    let topics: BTreeSet<Uuid> = ended.map(|(topic, _)| topic).filter(|topic| is_newest(topic)).copied().collect();
+    for partition in done.iter().filter(|(topic, _)| topics.contains(topic)) {
         if states.initializing.remove(partition) {
             states.initialized.insert(*partition);
             states.added.remove(partition);
@@ -270,9 +286,11 @@ fn end_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
 }
 
 fn wait_for(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
-    let until = draft.at.now + i64::from(draft.at.settings.group_share_initialize_retry_interval_ms);
+    let (now, interval) = (draft.at.now, i64::from(draft.at.settings.group_share_initialize_retry_interval_ms));
     for topic in topics {
-        draft.soft().insert(*topic, until);
+        let expired = draft.group.soft.get(topic).filter(|wait| wait.until <= now);
+        let length = expired.map_or(interval, |wait| 2 * (wait.until - wait.since));
+        draft.soft().insert(*topic, Wait { since: now, until: now + length });
     }
 }
 

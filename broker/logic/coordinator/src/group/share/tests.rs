@@ -71,12 +71,19 @@ fn ask(groups: &mut Groups, request: ShareStateRequest) -> Result<ShareStateStep
 /// The share coordinator does all that was asked of it. Returns the start offsets.
 fn initialize(groups: &mut Groups) -> Vec<i64> {
     let mut all = Vec::new();
-    for Initialization { start_offsets, .. } in std::mem::take(&mut groups.effects) {
+    for Initialization { start_offsets, heartbeat_at, .. } in std::mem::take(&mut groups.effects) {
         let done = start_offsets.keys().copied().collect();
-        let _ = ask(groups, ShareStateRequest::Initialized { done, failed: Vec::new() });
+        let _ = ask(groups, ShareStateRequest::Initialized { heartbeat_at, done, failed: Vec::new() });
         all.extend(start_offsets.into_values());
     }
     all
+}
+
+/// The share coordinator fails the newest attempt.
+fn fail(groups: &mut Groups) {
+    let Initialization { start_offsets, heartbeat_at, .. } = groups.effects.pop().unwrap();
+    let failed = start_offsets.into_keys().collect();
+    ask(groups, ShareStateRequest::Initialized { heartbeat_at, done: Vec::new(), failed }).unwrap();
 }
 
 fn groups(topics: &[(&str, i32)]) -> Groups {
@@ -179,15 +186,37 @@ fn an_initialization_is_repeated_after_a_failure_at_once_and_after_silence_later
     let (mut groups, mut consumer) = (groups(&[("a", 1)]), Consumer::new("1", &["a"]));
     let mut asks = |groups: &mut Groups, after_ms| {
         groups.advance(after_ms);
+        groups.effects.clear();
         consumer.beat(groups);
-        groups.effects.pop().is_some()
+        !groups.effects.is_empty()
     };
     assert_eq!([asks(&mut groups, 0), asks(&mut groups, 29_999), asks(&mut groups, 1)], [true, false, true]);
     groups.reload();
     assert_eq!([asks(&mut groups, 29_999), asks(&mut groups, 1)], [false, true]);
 
-    ask(&mut groups, ShareStateRequest::Initialized { done: Vec::new(), failed: vec![(topic_id("a"), 0)] }).unwrap();
+    fail(&mut groups);
     assert!(asks(&mut groups, 0));
+}
+
+/// Members read after the first attempt. The second one then reset the state, and accepted records came again.
+#[test]
+fn only_the_newest_initialization_counts_and_it_gets_twice_the_time() {
+    let (mut groups, mut consumer) = (groups(&[("a", 1)]), Consumer::new("1", &["a"]));
+    let initialized = |groups: &mut Groups| ask(groups, ShareStateRequest::List).unwrap();
+    consumer.beat(&mut groups);
+    groups.advance(30_000);
+    consumer.beat(&mut groups);
+    let second = groups.effects.pop().unwrap();
+    assert_eq!(initialize(&mut groups), [-1]);
+    assert_eq!(initialized(&mut groups), ShareStateStep::Partitions(Vec::new()));
+
+    for _ in 0..2 {
+        groups.advance(29_999);
+        consumer.beat(&mut groups);
+    }
+    groups.effects.push(second);
+    assert_eq!(initialize(&mut groups), [-1]);
+    assert_eq!(initialized(&mut groups), ShareStateStep::Partitions(vec![(topic_id("a"), 0)]));
 }
 
 #[test]
@@ -324,8 +353,7 @@ fn an_added_partition_starts_at_zero_also_after_a_failed_attempt() {
     consumer.leave(&mut groups);
     groups.set_topics(&[("a", 3)]);
     consumer.beat(&mut groups);
-    groups.effects.clear();
-    ask(&mut groups, ShareStateRequest::Initialized { done: Vec::new(), failed: vec![(topic_id("a"), 2)] }).unwrap();
+    fail(&mut groups);
     consumer.leave(&mut groups);
 
     groups.compact();
@@ -368,7 +396,7 @@ fn a_group_deletes_what_a_failed_initialization_may_have_left() {
     let (mut groups, mut consumer) = (groups(&[("a", 2)]), Consumer::new("1", &["a"]));
     consumer.beat(&mut groups);
     let all: Vec<_> = partitions("a", 2).into_iter().collect();
-    ask(&mut groups, ShareStateRequest::Initialized { done: Vec::new(), failed: all.clone() }).unwrap();
+    fail(&mut groups);
     consumer.leave(&mut groups);
     assert_eq!(delete_group(&mut groups), GroupReply::DeleteShareStateFirst(all));
 }
