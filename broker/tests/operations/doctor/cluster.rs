@@ -6,7 +6,7 @@ use milena_client::{TopicPartition, groups, timestamp};
 use milena_test_nodes::{Nodes, Voters, until};
 use tokio::time::timeout;
 
-use super::{assert_evidence, block_on, client, cure, finding, ids, until_diagnosis, until_findings};
+use super::{assert_evidence, block_on, client, cure, finding, ids, run_line, until_diagnosis, until_findings};
 
 const UNCONFIRMED_READS: &str = "unconfirmed.leader.reads.enable=true";
 
@@ -82,7 +82,13 @@ fn the_command_gives_a_missing_disk_up() {
     let servers = nodes.bootstrap();
     let diagnosis = until_findings(&servers, &["log-dir-missing", "partitions-offline"]);
     assert_evidence(&diagnosis, "log-dir-missing", "broker 1 cannot find the log dir of orders-0");
-    cure(&finding(&diagnosis, "log-dir-missing").commands);
+    let [command] = &finding(&diagnosis, "log-dir-missing").commands[..] else { panic!("one command was expected") };
+
+    // The command only shows its plan, and names the options that carry it out.
+    let plan = run_line(command);
+    assert_eq!(plan.code, Some(1), "{plan:?}");
+    let (_, options) = plan.stdout.split_once("repeat this command with: ").expect("the plan says how to go on");
+    cure(&[format!("{command} {}", options.trim())]);
     until_findings(&servers, &[]);
 }
 

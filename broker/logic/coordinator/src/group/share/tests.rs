@@ -473,6 +473,7 @@ proptest! {
         };
         publish(&mut groups, counts);
 
+        let mut elapsed = 0;
         for (step, at) in steps {
             match step {
                 0..4 => {
@@ -483,7 +484,11 @@ proptest! {
                 4 => consumers[at].leave(&mut groups),
                 5 => _ = initialize(&mut groups),
                 6 => groups.effects.clear(),
-                7 => groups.advance([100, 1_000, 10_000, 40_000][at]),
+                7 => {
+                    let time = [100, 1_000, 10_000, 40_000][at];
+                    groups.advance(time);
+                    elapsed += time;
+                }
                 8 => {
                     counts[at % 3] += 1;
                     publish(&mut groups, counts);
@@ -500,7 +505,8 @@ proptest! {
             }
         }
 
-        for _ in 0..12 {
+        // A wait doubles, so it can exceed the retry interval by the time that has passed.
+        for _ in 0..12 + elapsed / 5_000 {
             groups.advance(5_000);
             for consumer in &mut consumers {
                 consumer.beat(&mut groups);
