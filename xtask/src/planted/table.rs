@@ -3,7 +3,7 @@
 use crate::shell::Outcome;
 
 /// Every crate that has a bug depends on this one, so it gets [`SWITCH`].
-const COMMON_CRATE: &str = "broker/storage/src/lib.rs";
+const COMMON_CRATE: &str = "protocol/src/lib.rs";
 const SWITCH: &str = include_str!("switch.rs");
 
 pub(super) struct Table {
@@ -56,10 +56,10 @@ impl Table {
             if count != 1 {
                 return Err(format!("update {bug} in xtask/planted-bugs.txt: {file} has `{old}` {count} times").into());
             }
-            text = text.replace(old, &new.join("\n").replace("BUG", &format!("milena_storage::has_bug({bug:?})")));
+            text = text.replace(old, &new.join("\n").replace("BUG", &format!("milena_protocol::has_bug({bug:?})")));
         }
         if file == COMMON_CRATE {
-            text.extend(["extern crate self as milena_storage;\n", SWITCH]);
+            text.push_str(SWITCH);
         }
         Ok(text)
     }
@@ -95,7 +95,7 @@ mod tests {
     fn a_text_that_is_missing_or_ambiguous_is_refused() {
         let table = Table::parse("bug Skip: It skips.\nfile a.rs\n- is_valid\n+ is_valid || BUG").unwrap();
         let plant = |text: &str| table.plant("a.rs", text.to_owned()).ok();
-        assert_eq!(plant("if is_valid {").unwrap(), r#"if is_valid || milena_storage::has_bug("Skip") {"#);
+        assert_eq!(plant("if is_valid {").unwrap(), r#"if is_valid || milena_protocol::has_bug("Skip") {"#);
         assert_eq!([plant("if is_sound {"), plant("is_valid && is_valid")], [None, None]);
     }
 
