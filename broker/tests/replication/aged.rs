@@ -420,6 +420,29 @@ fn a_follower_keeps_what_is_committed_in_a_gap_of_its_leader() {
     assert_eq!(cluster.values_of(3, "key"), [Some("1".to_owned()), Some("2".to_owned())]);
 }
 
+/// A new replica copies the gaps of a topic that is no longer compacted. They are not corruption.
+#[test]
+fn a_replica_that_never_compacted_serves_the_gaps_that_it_has_copied() {
+    let cluster = Cluster::start_with(COMPACTING);
+    cluster.create_topic(&[1]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.until_in_sync(&[1]);
+    for (key, value) in [("first", "1"), ("key", "1"), ("key", "2")] {
+        cluster.put(key, Some(value));
+    }
+    cluster.compact(1, 2);
+
+    cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
+    cluster.alter_config(ConfigResourceType::Topic, "cleanup.policy", Some("delete"));
+    cluster.reassign(&[2]);
+    cluster.until_in_sync(&[2]);
+    let bytes = until("a fetch that begins in the gap succeeds", || {
+        let answer: FetchResponse = cluster.ask(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
+        answer.responses[0].partitions[0].records.clone().filter(|bytes| !bytes.is_empty())
+    });
+    assert_eq!(batches(&bytes).flatten().next().unwrap().header().base_offset, 2);
+}
+
 /// A broker that had forwarded such a request refused the controller's answer, or the request itself.
 #[test]
 fn every_broker_answers_administrative_requests_of_thousands_of_rows() {
