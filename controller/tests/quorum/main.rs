@@ -88,9 +88,17 @@ async fn start_on(disk: &SimDisk, id: i32, config: ControllerConfig) -> Controll
 }
 
 async fn try_to_start_on(disk: &SimDisk, id: i32, config: ControllerConfig) -> Result<Controller, StartError> {
-    let env =
-        Env { clock: Arc::new(ManualClock::new(1_000_000)), disk_threads: Arc::new(InlineThreads), seed: id as u64 };
-    timeout(ENOUGH, Controller::start(config, Arc::new(disk.clone()), env)).await.expect("it starts or says why not")
+    let deadline = Instant::now() + ENOUGH;
+    loop {
+        let clock = Arc::new(ManualClock::new(1_000_000));
+        let env = Env { clock, disk_threads: Arc::new(InlineThreads), seed: id as u64 };
+        let starting = Controller::start(config.clone(), Arc::new(disk.clone()), env);
+        match timeout(ENOUGH, starting).await.expect("it starts or says why not") {
+            // The previous controller ran in this process, so no exit has closed its port.
+            Err(StartError::Listener(_)) if Instant::now() < deadline => sleep(Duration::from_millis(10)).await,
+            started => return started,
+        }
+    }
 }
 
 /// The id of a node's disk; each replacement has another.
