@@ -387,15 +387,7 @@ fn a_fetch_that_a_truncation_overtakes_finds_no_damage() {
     for value in ["a", "b"] {
         append(partition, value, 1);
     }
-    let fetch = FollowerFetch {
-        replica_id: OTHER,
-        broker_epoch: 1,
-        leader_epoch: 1,
-        fetch_offset: 0,
-        last_fetched_epoch: -1,
-        log_start_offset: 0,
-        cleaned: 0,
-    };
+    let fetch = first_fetch();
     let local = partition.read_for_follower(&fetch, 1_000, true, NOW).unwrap().found.take_local().unwrap();
 
     elect(partition, OTHER, 2, &[OTHER]);
@@ -488,15 +480,7 @@ fn a_fetch_that_the_leader_has_forgotten_does_not_wait() {
         let fixture = Fixture::new(i64::MAX);
         let partition = Arc::clone(&fixture.partition);
         elect(&partition, LOCAL, 1, &[LOCAL, OTHER]);
-        let fetch = FollowerFetch {
-            replica_id: OTHER,
-            broker_epoch: 1,
-            leader_epoch: 1,
-            fetch_offset: 0,
-            last_fetched_epoch: -1,
-            log_start_offset: 0,
-            cleaned: 0,
-        };
+        let fetch = first_fetch();
         run(partition.on_follower_fetch(&fetch, 0)).unwrap();
 
         let isr: &[i32] = if is_removed { &[LOCAL] } else { &[LOCAL, OTHER] };
@@ -525,4 +509,17 @@ fn a_busy_log_delays_the_check_of_followers_only_until_it_is_free() {
 
     let changes = runtime.block_on(async { tokio::time::timeout(PATIENCE, fixture.host.in_sync_changes.next()).await });
     assert!(!changes.unwrap()[0].1.new_isr.iter().any(|replica| replica.broker_id == OTHER));
+}
+
+/// The fetch of a follower with an empty log, in leader epoch 1.
+fn first_fetch() -> FollowerFetch {
+    FollowerFetch {
+        replica_id: OTHER,
+        broker_epoch: 1,
+        leader_epoch: 1,
+        fetch_offset: 0,
+        last_fetched_epoch: -1,
+        log_start_offset: 0,
+        cleaned: 0,
+    }
 }
