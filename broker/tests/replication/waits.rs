@@ -57,7 +57,7 @@ impl Cluster {
         until("the broker leads", || self.partition().filter(|it| it.leader_id == id));
     }
 
-    /// Waits for these replicas, writes, and checks that each of them has the acknowledged records.
+    /// Waits until these replicas are in sync, and produces. Then checks that each has all acknowledged records.
     pub(super) fn check_recovered(&self, replicas: &[i32]) {
         self.until_in_sync(replicas);
         self.put("last", Some("last"));

@@ -33,7 +33,7 @@ use crate::{
 
 pub(crate) const TOPIC: &str = "records";
 
-/// Longer than the timeouts within a client's thread, which give better messages.
+/// How long a round waits for a client's thread. The client's own timeouts expire first, and give better messages.
 const CLIENT_END_TIMEOUT: Duration = Duration::from_mins(5);
 const PRODUCERS: usize = 2;
 /// So many records of a producer are waiting for their acknowledgements at most.

@@ -37,7 +37,7 @@ pub enum Judgement {
 /// What a replica remembers for these decisions. A restart forgets it, which costs at most one more rebuild.
 #[derive(Debug, Default)]
 pub struct DivergenceCheck {
-    /// The last leader epoch, and whether its leader was incomplete.
+    /// The leader epoch at the previous check, and whether that leader was marked as missing records.
     leader: Option<(LeaderEpoch, bool)>,
     /// The partition's [`last_loss`] when the log was last copied from its start.
     known_loss: Option<(Range<Offset>, LeaderEpoch)>,

@@ -127,7 +127,7 @@ impl Paused {
         Ok(Self(paused))
     }
 
-    /// Whether this broker or the whole cluster has paused the topic.
+    /// Whether retention and compaction of this topic are paused, on this broker or in the whole cluster.
     pub(crate) fn covers(&self, image: &MetadataImage, topic: &str) -> bool {
         image.is_retention_paused() || self.0.get(topic).is_some_and(|changed| has_any(image, topic, changed))
     }

@@ -62,7 +62,7 @@ struct Sweep {
     violations: BTreeMap<usize, String>,
 }
 
-/// What keeps the brokers and their log dirs away.
+/// The active faults of an outage. They keep brokers down and log dirs offline.
 struct Outage {
     down: BTreeMap<i32, Lasting>,
     dead_log_dirs: Vec<(i32, Volume)>,

@@ -148,7 +148,8 @@ fn no_corrupt_committed_record_is_given_up_if_another_way_loses_nothing() {
 #[test]
 fn an_intact_log_wins_unless_it_is_known_to_lose_more() {
     let one = |offsets: Range<Offset>| vec![offsets];
-    // The corrupt offset and the high watermark of the longer log, beside an intact log that ends at offset 2.
+    // One replica is intact and ends at offset 2. The other is longer, and corrupt.
+    // Each case begins with the corrupt offset and the high watermark of that longer replica.
     let cases = [
         (0, 2, Way::Elect(2), vec![], one(2..4)),
         (0, 4, Way::DeclareLost(1), one(0..1), vec![]),

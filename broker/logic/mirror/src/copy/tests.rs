@@ -91,7 +91,7 @@ struct World {
     /// Whether our controller responds to the report of a loss.
     records_losses: bool,
     source: Log,
-    /// The offsets that the source has declared lost.
+    /// The source cluster has declared the records at these offsets lost.
     lost: Range<Offset>,
     route: Route,
     /// `None` while the source does not describe its configs.

@@ -151,7 +151,7 @@ impl Scrubber {
         let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.place.0);
         let urgency = if image.features.records_integrity() { Urgency::Check } else { Urgency::Scheduled };
         let comparison = Comparison { place: log.place, parties: &parties, offsets, is_compacted, urgency };
-        // Keys are compared only below both last stable offsets.
+        // The comparison of keys ends at the lower last stable offset, because later records may still be aborted.
         let stable_end =
             self.status_of(&parties[1], log.place).await?.last_stable_offset.min(marker.last_stable_offset);
         let outcome = self.compare(&comparison).await?;
