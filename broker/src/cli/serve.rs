@@ -62,8 +62,7 @@ pub(super) fn run(sources: &Sources, place: &Place, extras: Extras) -> ExitCode 
     // One thread is always kept from writing: it serves while a disk hangs.
     let threads = cores + 1;
     provide_decompression_buffers(threads, memory_of_this_process());
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = match builder.worker_threads(threads).enable_all().thread_name("milena").build() {
+    let runtime = match milena_replica::runtime::start(threads) {
         Ok(runtime) => runtime,
         Err(error) => return fail(&format!("cannot start threads: {error}")),
     };

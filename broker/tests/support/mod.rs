@@ -109,7 +109,7 @@ impl Drop for InProcess {
 }
 
 pub(crate) fn runtime(threads: usize) -> Runtime {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build().unwrap()
+    milena_replica::runtime::start(threads).unwrap()
 }
 
 /// Asks until the answer is the expected one.

@@ -15,6 +15,7 @@ pub mod mirroring;
 pub mod node;
 pub mod replica;
 pub mod replication;
+pub mod runtime;
 pub mod scrubbing;
 pub mod store_access;
 pub mod tiering;

@@ -120,7 +120,6 @@ pub async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch:
     let (host, step) = (replicas.host(), LOOK_EVERY.min(patience / LOOKS_MIN));
     let looks_max = patience.div_duration_f32(step) as u32;
     let mut verdicts = vec![Verdict::default(); host.directories.len()];
-    let _rouser = host.workers.rouse();
     loop {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
