@@ -7,6 +7,7 @@
 mod catching_up;
 pub mod committer;
 mod copies;
+pub mod deferred_fetches;
 mod deletions;
 pub mod directories;
 mod finding;

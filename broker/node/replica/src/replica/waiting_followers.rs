@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::deferred_fetches::DeferredFetches;
 use super::followed::{Key, key_of};
 use super::named_positions::NamedPositions;
 use super::partition::Partition;
@@ -84,6 +85,8 @@ pub struct FollowerSession {
     pub keeps_waiting: bool,
     /// Set if the follower is a Kafka.
     pub positions: Option<Mutex<NamedPositions>>,
+    /// Locked before `state`.
+    pub(super) deferred: Mutex<DeferredFetches>,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -118,6 +121,7 @@ impl FollowerSession {
             serves_consumers: follower.serves_consumers || is_kafka,
             keeps_waiting: follower.keeps_waiting,
             positions: is_kafka.then(Mutex::default),
+            deferred: Mutex::default(),
             state: Mutex::default(),
             changed: Notify::new(),
         })
@@ -136,6 +140,15 @@ impl FollowerSession {
 
     pub(crate) fn end(&self) {
         *self.state.lock() = State { epoch: ENDED, ..State::default() };
+        self.changed.notify_one();
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.epoch() == ENDED
+    }
+
+    /// Wakes the request that waits.
+    pub(super) fn wake(&self) {
         self.changed.notify_one();
     }
 
@@ -281,6 +294,13 @@ impl FollowerSession {
     /// Ends the wait for a partition, whatever its position is.
     pub fn take(&self, key: &Key) -> Option<Waiting> {
         self.state.lock().take(key)
+    }
+
+    /// Ends the wait for a partition, and its stream.
+    pub(super) fn forget(&self, key: &Key) {
+        let mut state = self.state.lock();
+        state.take(key);
+        state.streams.remove(key);
     }
 
     /// The follower has its answer for this fetch. A newer fetch of the partition still needs its own.

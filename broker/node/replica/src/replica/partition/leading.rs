@@ -8,6 +8,8 @@ use milena_partition_core::{
     AlterPartition, AlterPartitionOutcome, Effects, FollowerFetch, PartitionCore, ReadPosition,
 };
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::Log;
+use tokio::sync::MutexGuard;
 use tokio::task::JoinSet;
 
 use super::reading::Fetched;
@@ -23,12 +25,33 @@ impl Partition {
         fetch: &FollowerFetch,
         high_watermark: Offset,
     ) -> Result<ReadPosition, PartitionError> {
-        // The follower's other partitions wait for this one.
-        let mut log = tokio::select! {
+        self.accept_fetch(&mut *self.lock_for_follower().await?, fetch, high_watermark)
+    }
+
+    /// As [`Partition::on_follower_fetch`], but returns `None` if the append lock is busy.
+    pub(in crate::replica) fn try_follower_fetch(
+        &self,
+        fetch: &FollowerFetch,
+        high_watermark: Offset,
+    ) -> Option<Result<ReadPosition, PartitionError>> {
+        Some(self.accept_fetch(&mut *self.log.try_lock().ok()?, fetch, high_watermark))
+    }
+
+    /// The append lock. The wait for it ends with the leadership, or when the log dir counts as hanging. Cancel-safe.
+    pub(in crate::replica) async fn lock_for_follower(&self) -> Result<MutexGuard<'_, Log>, Refusal> {
+        tokio::select! {
             biased;
-            log = self.lock_while_leading() => log?,
-            () = self.progress().hanging() => return Err(Refusal::Offline.into()),
-        };
+            log = self.lock_while_leading() => log,
+            () = self.progress().hanging() => Err(Refusal::Offline),
+        }
+    }
+
+    pub(in crate::replica) fn accept_fetch(
+        &self,
+        log: &mut Log,
+        fetch: &FollowerFetch,
+        high_watermark: Offset,
+    ) -> Result<ReadPosition, PartitionError> {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
@@ -41,7 +64,7 @@ impl Partition {
         {
             return Ok(position);
         }
-        if let Some(position) = self.diverges_at_stop(&log, fetch) {
+        if let Some(position) = self.diverges_at_stop(log, fetch) {
             return Ok(position);
         }
 
@@ -49,7 +72,7 @@ impl Partition {
         let epoch_end =
             self.seek(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
         let mut position = Err(Refusal::NotLeader);
-        self.decide(&mut log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
+        self.decide(log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
             Ok((found, effects)) => {
                 position = Ok(found);
                 effects

@@ -23,6 +23,7 @@ use milena_protocol::fetch_response::{
 use milena_replica::fetch::read::{checked, checked_whole};
 use milena_replica::fetch::session::INITIAL_EPOCH;
 use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::deferred_fetches::{Position, Rejected, Rejection};
 use milena_replica::replica::followed::Key;
 use milena_replica::replica::named_positions::{Named, forgotten};
 use milena_replica::replica::partition::{Partition, PartitionError};
@@ -95,6 +96,16 @@ impl Row {
         (self.topic_id.as_u128(), self.response.partition_index)
     }
 
+    fn rejected(Rejected { partition, fetch, rejection }: Rejected) -> Self {
+        let end = match rejection {
+            Rejection::Diverges(end) => end,
+            Rejection::Refused(error) => return Self::refused(&partition, &fetch, &error),
+        };
+        let mut row = Self::new(partition.topic_id, partition.topic_partition.partition, &fetch, 0);
+        row.response.diverging_epoch = Some(EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
+        row
+    }
+
     fn refused(partition: &Partition, fetch: &FollowerFetch, error: &PartitionError) -> Self {
         let row = |code| Self::new(partition.topic_id, partition.topic_partition.partition, fetch, code);
         if !matches!(error, PartitionError::Refused(Refusal::OffsetOutOfRange)) {
@@ -136,12 +147,13 @@ pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Repl
     } else {
         for topic in &request.topics {
             for asked in &topic.partitions {
-                let fetch = fetch_of(&replica, asked);
-                if let Stream::Reports(stream) = asked.stream {
-                    let is_accepted = accepts_report(node, topic.id, asked, &fetch).await;
-                    session.on_report((topic.id.as_u128(), asked.index), stream, is_accepted);
-                } else {
-                    rows.extend(ask(node, &session, topic.id, asked, (fetch, asked.high_watermark)).await);
+                let (fetch, stream, high_watermark) = (fetch_of(&replica, asked), asked.stream, asked.high_watermark);
+                match waiting_of(node, topic.id, asked, fetch) {
+                    Ok(waiting) => session.on_position(Position { waiting, high_watermark, stream }),
+                    Err(row) => match stream {
+                        Stream::Reports(id) => session.on_report(row.key(), id, false),
+                        _ => rows.push(*row),
+                    },
                 }
             }
         }
@@ -195,15 +207,17 @@ async fn add_missing_rows(
     }
 }
 
-/// Takes over how far the follower has written a stream. Returns whether its log agrees with this one.
-async fn accepts_report(node: &Node, topic_id: Uuid, asked: &FetchPartition, fetch: &FollowerFetch) -> bool {
-    let Ok(partition) = node.replicas.get(topic_id, asked.index) else { return false };
+/// Finds the partition of a fetch.
+fn waiting_of(node: &Node, topic_id: Uuid, asked: &FetchPartition, fetch: FollowerFetch) -> Result<Waiting, Box<Row>> {
+    let FetchPartition { index, max_bytes, has_readers, stream, .. } = *asked;
+    let refused = |refusal| Box::new(Row::new(topic_id, index, &fetch, code_of_refusal(refusal).code()));
+    let partition = node.replicas.get(topic_id, index).map_err(refused)?;
     partition.count(Counted::FetchRequests, 1);
-    matches!(partition.on_follower_fetch(fetch, asked.high_watermark).await, Ok(ReadPosition::Agrees))
+    Ok(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() })
 }
 
-/// Takes over how far the follower's log reaches. Answers a row if there is something to say about that.
-/// `known` is the high watermark that the follower need not be sent again.
+/// Accepts the position of a Kafka follower, and returns a row if that fails. It waits for the append lock, because Kafka would
+/// take a late row for the answer to a newer fetch. `known` is the high watermark that the follower need not be sent again.
 async fn ask(
     node: &Node,
     session: &Arc<FollowerSession>,
@@ -211,24 +225,19 @@ async fn ask(
     asked: &FetchPartition,
     (fetch, known): (FollowerFetch, Offset),
 ) -> Option<Row> {
-    let FetchPartition { index, max_bytes, has_readers, stream, .. } = *asked;
-    let partition = match node.replicas.get(topic_id, index) {
-        Ok(partition) => partition,
-        Err(refusal) => return Some(Row::new(topic_id, index, &fetch, code_of_refusal(refusal).code())),
+    let waiting = match waiting_of(node, topic_id, asked, fetch) {
+        Ok(waiting) => waiting,
+        Err(row) => return Some(*row),
     };
-    partition.count(Counted::FetchRequests, 1);
-    match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
+    let rejection = match waiting.partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
-            session.wait(Waiting { partition, fetch, max_bytes, has_readers, stream: stream.id() }, known);
-            None
+            session.wait(waiting, known);
+            return None;
         }
-        Ok(ReadPosition::Diverges(end)) => {
-            let mut row = Row::new(topic_id, index, &fetch, 0);
-            row.response.diverging_epoch = Some(EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
-            Some(row)
-        }
-        Err(error) => Some(Row::refused(&partition, &fetch, &error)),
-    }
+        Ok(ReadPosition::Diverges(end)) => Rejection::Diverges(end),
+        Err(error) => Rejection::Refused(error),
+    };
+    Some(Row::rejected(Rejected { partition: waiting.partition, fetch, rejection }))
 }
 
 /// Waits until there is something to tell, and adds it.
@@ -245,6 +254,7 @@ async fn gather(
     let mut streams = Vec::new();
     session.recall(Instant::now());
     loop {
+        rows.extend(session.take_rejected().map(Row::rejected));
         while left > 0
             && let Some(waiting) = session.next_ready()
         {
