@@ -7,7 +7,7 @@ use super::{code, code_of_a_node};
 
 /// Each reason, and the files that know that it holds.
 const EVIDENCE: [(&str, &[&str]); 13] = [
-    ("Retention", &["node/replica/src/tiering/led.rs", "storage/src/log/cut.rs"]),
+    ("Retention", &["node/replica/src/tiering/led.rs", "storage/src/log/expiry.rs"]),
     (
         "Compaction",
         &["node/server/src/coordinators/led.rs", "storage/src/log/compact.rs", "storage/src/recovery/leftovers.rs"],
@@ -38,7 +38,7 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
         &[
             "node/replica/src/replica/finding.rs",
             "node/replica/src/tiering/garbage.rs",
-            "storage/src/log/cut.rs",
+            "storage/src/log/expiry.rs",
             "storage/src/recovery/leftovers.rs",
             "storage/src/segment.rs",
         ],

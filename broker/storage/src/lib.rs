@@ -44,6 +44,7 @@ pub use descriptors::Descriptors;
 pub use disk::{Disk, DiskFile, OsDisk, SimDisk};
 pub use error::{AppendError, ReadError, StorageError};
 pub use log::{ActiveProducer, AppendInfo, Log, LogPosition, Prepared, Replacement, Replicated, ScheduledDeletion};
+pub use log::{Expiry, ExpiryStep, SyncedExpiry};
 pub use log::{FutureLog, FutureReplica, MIRRORED_OFFSET_MAX, Movable, MoveError, Moved, Rebuild};
 pub use log_config::{CleanupPolicy, CompressionType, LogConfig, MirrorPhase, TimestampType};
 pub use log_dir::{LogDir, LogDirError};

@@ -7,7 +7,7 @@
 //!                                '- may be lost by a power cut -'
 //! ```
 //!
-//! This file opens, rolls and closes a log. `append` makes it longer; `cut`, `set_aside` and `compact` make it
+//! This file opens, rolls and closes a log. `append` makes it longer; `cut`, `expiry`, `set_aside` and `compact` make it
 //! shorter; `move_to` moves it to another log dir, and `rebuild` replaces it. A full disk changes nothing, a broken one takes the log offline.
 //! `syncing` makes it durable, outside the append lock.
 //! Source: `UnifiedLog`, `LocalLog`. Absent: high watermark (the broker's; passed in), timers.
@@ -16,6 +16,7 @@ mod append;
 mod compact;
 mod cut;
 mod epochs;
+mod expiry;
 mod future_log;
 mod history;
 mod invariants;
@@ -56,6 +57,7 @@ use crate::view::{LogReader, View};
 pub use append::{AppendInfo, Prepared, Replicated};
 pub use compact::Replacement;
 pub use cut::ScheduledDeletion;
+pub use expiry::{Expiry, ExpiryStep, SyncedExpiry};
 pub(crate) use future_log::UNFINISHED_MOVE;
 pub use future_log::{FutureLog, FutureReplica, Movable, MoveError};
 pub use mirror::MIRRORED_OFFSET_MAX;
@@ -139,6 +141,8 @@ pub struct Log {
     leader_epochs_unwritten: bool,
     /// Whether a power cut could still take `partition.metadata`.
     is_topic_id_unsynced: bool,
+    /// Whether a power cut could still take the name of the oldest segment.
+    is_oldest_name_unsynced: bool,
     is_offline: bool,
     /// Why the log is offline, if its disk is not the reason.
     broken_invariant: Option<BrokenInvariant>,
@@ -216,6 +220,7 @@ impl Log {
             // An earlier process may have written the file of an empty log, and was killed before it synced that.
             is_topic_id_unsynced: open.topic_id.is_some()
                 && (loaded.has_written_topic_id || loaded.log_end_offset == loaded.log_start_offset),
+            is_oldest_name_unsynced: false,
             is_offline: false,
             broken_invariant: None,
         };
@@ -232,6 +237,7 @@ impl Log {
         if loaded.leader_epochs_changed {
             log.write_leader_epochs_when_there_is_room()?;
         }
+        log.is_oldest_name_unsynced = log.unsynced.has_names();
         if loaded.report.has_unlisted_holes {
             // From now on every hole passes as the work of compaction, so no power cut may leave another one.
             let synced = log.sync_handle().sync()?;
@@ -320,7 +326,11 @@ impl Log {
         if self.active().size() == 0 && self.active().base_offset() == self.log_end_offset {
             return Ok(());
         }
-        self.sync_names()?;
+        // If a power cut took the oldest segment and left a later one, the log would seem to start there. A plain log that loses
+        // a later segment has a hole, and recovery cuts it there.
+        if self.is_oldest_name_unsynced || self.reader.is_compacted() {
+            self.sync_names()?;
+        }
         // If a power cut took the end of this segment and left the next one, the hole would pass for the work of compaction.
         if self.reader.is_compacted() && self.recovery_point < self.log_end_offset {
             let closing = Arc::clone(self.active());
@@ -336,10 +346,13 @@ impl Log {
         self.begin_segment(self.log_end_offset, now)
     }
 
-    /// Call it before a new segment is begun. A power cut could otherwise take the name of an older segment and leave that of the
-    /// new one: the log would seem to start there.
+    /// Makes the names of all segments durable.
     fn sync_names(&mut self) -> Result<(), DiskError> {
-        if self.unsynced.has_names() { self.sync_dir().map_err(|error| self.broken(error)) } else { Ok(()) }
+        if self.unsynced.has_names() {
+            self.sync_dir().map_err(|error| self.broken(error))?;
+        }
+        self.is_oldest_name_unsynced = false;
+        Ok(())
     }
 
     /// Begins the next segment; the log ends at its base offset from now on.

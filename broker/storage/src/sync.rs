@@ -49,6 +49,11 @@ impl UnsyncedFiles {
         self.names_version != self.names_synced
     }
 
+    /// The small files that wait for a sync.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        self.paths.iter().cloned().collect()
+    }
+
     /// Syncs the contents of one file now, if it waits for a sync.
     pub(crate) fn sync_path(&self, disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
         if self.paths.contains(path) { sync_file(disk, path) } else { Ok(()) }
@@ -107,7 +112,7 @@ impl UnsyncedFiles {
                 up_to,
                 truncations,
                 segments: self.segments.clone(),
-                paths: self.paths.iter().cloned().collect(),
+                paths: self.paths(),
                 names_version: self.names_version,
             },
             sync_names: self.has_names(),
@@ -216,6 +221,11 @@ impl Synced {
 
     pub(crate) fn is_whole(&self) -> bool {
         self.0.is_whole
+    }
+
+    /// Whether the names that the directory had before the sync are durable.
+    pub(crate) fn has_names(&self) -> bool {
+        self.0.names_version > 0
     }
 
     /// Whether the bytes and the name of this small file are durable.

@@ -3,14 +3,16 @@
 //! A scenario runs on a simulated disk until operation number `n` stops the machine, for every `n`. After a process's death everything written must be
 //! there; after a power cut everything that was synced, and of the rest a beginning. Recovery itself is stopped, too, and must end the same.
 
+use std::collections::VecDeque;
+
 use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::log_dir::OffsetCheckpoint;
-use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, LogDir, Reason, SimDisk};
+use milena_storage::{AppendOrigin, CleanupPolicy, Expiry, ExpiryStep, Log, LogConfig, LogDir, Reason, SimDisk};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::support::crashing::{Failed, checkpoint, open_in_log_dir, seeds};
+use crate::support::crashing::{Failed, checkpoint, failed, open_in_log_dir, seeds};
 use crate::support::*;
 
 const PRODUCER: i64 = 5;
@@ -48,7 +50,19 @@ fn run(disk: &SimDisk, seed: u64, model: &mut Model) -> Result<(), Failed> {
     let mut random = SmallRng::seed_from_u64(seed);
     let (mut dir, mut log) = open(disk)?;
     log.start_leader_epoch(1).map_err(|error| error.to_string())?;
+    let mut expiries = Vec::new();
     for step in 0..40 {
+        // Other changes come between the sync of a retention and its next removal, and two retentions may overlap.
+        for synced in std::mem::take(&mut expiries) {
+            if random.random_bool(0.5) {
+                expiries.push(synced);
+                continue;
+            }
+            match log.remove_expired(synced).map_err(|error| error.to_string())? {
+                ExpiryStep::Next(expiry) => expiries.push(expiry.sync()),
+                ExpiryStep::Done(deletion) => deletion.execute(&disk.clone()).map_err(|error| error.to_string())?,
+            }
+        }
         match random.random_range(0..20) {
             0..10 => {
                 let count = random.random_range(1..4);
@@ -87,9 +101,7 @@ fn run(disk: &SimDisk, seed: u64, model: &mut Model) -> Result<(), Failed> {
             }
             17 => {
                 let end = log.log_end_offset();
-                if let Some(deletion) = log.run_retention(NOW, end).map_err(|error| error.to_string())? {
-                    deletion.execute(&disk.clone()).map_err(|error| error.to_string())?;
-                }
+                expiries.extend(log.begin_retention(NOW, end).map_err(|error| error.to_string())?.map(Expiry::sync));
             }
             18 => {
                 let epoch = log.reader().latest_epoch().unwrap_or(0) + 1;
@@ -100,9 +112,13 @@ fn run(disk: &SimDisk, seed: u64, model: &mut Model) -> Result<(), Failed> {
                 model.synced = log.log_end_offset();
                 checkpoint(&dir, OffsetCheckpoint::RecoveryPoint, log.recovery_point())?;
                 dir.close(1).map_err(|error| error.to_string())?;
+                expiries.clear();
                 (dir, log) = open(disk)?;
             }
         }
+    }
+    for synced in expiries {
+        log.remove_expired(synced).map_err(|error| error.to_string())?;
     }
     Ok(())
 }
@@ -276,4 +292,51 @@ fn records_never_outlive_the_id_of_their_topic() {
         }
     }
     assert!(survivals > 0);
+}
+
+/// Nothing but retention syncs here, so a power cut may take any name and any bytes that it has not synced.
+#[test]
+fn overlapping_retentions_beside_rolls_leave_no_hole_and_no_sign_of_a_loss() {
+    let script = |disk: &SimDisk, is_written: &mut bool| -> Result<(), Failed> {
+        let (dir, mut log) = open(disk)?;
+        let append_and_roll = |log: &mut Log| {
+            let value = log.log_end_offset().to_string();
+            append_batch(log, batch(NOW, &[&value])).map_err(failed)?;
+            log.roll(NOW).map_err(failed)
+        };
+        (0..6).try_for_each(|_| append_and_roll(&mut log))?;
+        log.flush(NOW).map_err(failed)?;
+        checkpoint(&dir, OffsetCheckpoint::RecoveryPoint, 6)?;
+        *is_written = true;
+
+        log.delete_records(5, 6, Reason::DeleteRecords).map_err(failed)?;
+        let mut expiries = VecDeque::new();
+        while log.reader().segment_around(0).start < 5 {
+            expiries.extend(log.begin_retention(NOW, 6).map_err(failed)?.map(Expiry::sync));
+            append_and_roll(&mut log)?;
+            if expiries.len() > 2
+                && let Some(synced) = expiries.pop_front()
+            {
+                // It is dropped before its next sync, so that only the checks of the others prevent a hole.
+                log.remove_expired(synced).map_err(failed)?;
+            }
+        }
+        Ok(())
+    };
+
+    let whole = SimDisk::new(1);
+    script(&whole, &mut false).unwrap();
+    for (stop_at, power) in (0..whole.operations()).flat_map(|stop_at| (0..4).map(move |power| (stop_at, power))) {
+        let (disk, mut is_written) = (SimDisk::new(1), false);
+        disk.fail_after(stop_at, Fault::Stop);
+        _ = script(&disk, &mut is_written);
+        disk.crash(Crash::Power(stop_at * 4 + power));
+
+        let context = format!("stopped at {stop_at}, power cut {power}");
+        let (_dir, log) = open(&disk).unwrap_or_else(|error| panic!("{context}: {error}"));
+        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let expected: Vec<_> = (start..end).map(|offset| (offset, offset.to_string())).collect();
+        assert_eq!((values(&log), log.reader().lost_from()), (expected, None), "{context}");
+        assert!(if is_written { start <= 5 && end >= 6 } else { start == 0 }, "{context}: {start}..{end}");
+    }
 }

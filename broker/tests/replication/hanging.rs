@@ -1,6 +1,7 @@
 //! A broker whose disk blocks without an error. It runs in this process, as node 1 beside two others.
 
 mod disk;
+mod isolation;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
@@ -23,8 +24,12 @@ impl Drop for Hanging {
 impl Hanging {
     /// Node 1 has two log dirs, another directory for the metadata, and two threads. It is not the active controller.
     fn start() -> Self {
-        let keys = "log.dirs=DIR,DIR-second\nmetadata.log.dir=DIR-metadata\nbroker.session.timeout.ms=4000\n";
-        let mut cluster = Cluster::start_with(keys);
+        Self::start_with("broker.session.timeout.ms=4000\n")
+    }
+
+    fn start_with(keys: &str) -> Self {
+        let mut cluster =
+            Cluster::start_with(&format!("log.dirs=DIR,DIR-second\nmetadata.log.dir=DIR-metadata\n{keys}"));
         until("the cluster has formed", || cluster.controller_of(1));
         cluster.stop(1);
         until("another node is the controller", || cluster.controller_of(2).filter(|id| *id != 1));

@@ -14,6 +14,7 @@ use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset,
 use super::Log;
 use crate::append_origin::AppendOrigin;
 use crate::checkpoint::PARTITION_METADATA;
+use crate::disk::without_waiting;
 use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, UnexpectedAppendOffset};
 use crate::log_config::{LogConfig, MirrorPhase};
 use crate::producer_state::{Checked, EndTxn};
@@ -56,6 +57,11 @@ impl<'a> Replicated<'a> {
         Ok(Self { records: records.get(..whole_bytes).unwrap_or_default(), headers })
     }
 
+    /// The whole batches.
+    pub fn records(&self) -> &[u8] {
+        self.records
+    }
+
     /// The offset of the first record; `None` without a whole batch.
     pub fn first_offset(&self) -> Option<Offset> {
         self.headers.first().map(|header| header.base_offset)
@@ -85,6 +91,11 @@ impl Prepared {
     ) -> Prepared {
         let validated = validate::prepare(&mut records, &ValidateConfig::new(topic_partition, config), origin, now);
         Prepared { records, validated, origin, now }
+    }
+
+    /// The batch as it will be stored, apart from its offset and leader epoch.
+    pub fn records(&self) -> &[u8] {
+        &self.records
     }
 
     /// The producer of a valid batch of a client, if it is idempotent.
@@ -136,6 +147,23 @@ impl Log {
     /// After an unclean election, a leader's log may end below the stop offset of its mirror. It takes this cluster's producers all the same.
     fn forget_source(&mut self) {
         self.producers.reach(Offset::MAX);
+    }
+
+    /// Whether an append of these batches is expected to wait for a sync: of the topic id, or before a roll. It needs no disk.
+    pub fn expects_sync_for(&self, records: &[u8], now: Timestamp) -> bool {
+        if self.is_topic_id_unsynced {
+            return true;
+        }
+        let is_unsynced = self.recovery_point < self.log_end_offset || self.unsynced.has_names();
+        let roll_syncs = self.is_oldest_name_unsynced || (is_unsynced && self.reader.is_compacted());
+        if !roll_syncs {
+            return false;
+        }
+
+        let timestamp = batches(records).flatten().map(|batch| batch.header().max_timestamp).max();
+        let should_roll =
+            || self.should_roll(records.len(), timestamp.unwrap_or(NO_TIMESTAMP), self.log_end_offset, now);
+        without_waiting(should_roll).unwrap_or(true)
     }
 
     /// Validate a batch, assign the next offset and append it. `records` is exactly one batch, or what [`AppendOrigin::OldClient`] allows.
@@ -266,7 +294,9 @@ impl Log {
     fn jump_to(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), AppendError> {
         let synced = self.sync_handle().sync().map_err(|error| self.broken(error))?;
         self.on_synced(&synced, now);
-        self.begin_segment(base_offset, now).and_then(|()| self.write_snapshot()).map_err(|error| self.refused(error))
+        // Nor would the loss of the new segment be noticed, once another one follows it.
+        let begun = self.begin_segment(base_offset, now).and_then(|()| self.sync_names());
+        begun.and_then(|()| self.write_snapshot()).map_err(|error| self.refused(error))
     }
 
     fn nothing_appended(&self) -> AppendInfo {
@@ -327,6 +357,7 @@ impl Log {
             |error| if error.is_out_of_descriptors() { self.refused(error) } else { self.broken(error).into() },
         )?;
         self.is_topic_id_unsynced = false;
+        self.is_oldest_name_unsynced = false;
         Ok(())
     }
 
@@ -432,11 +463,20 @@ impl Log {
         last_offset: Offset,
         now: Timestamp,
     ) -> Result<(), AppendError> {
-        let segment_ms = self.config.segment_ms_max().saturating_sub(self.roll_jitter_ms());
-        let active = self.active();
-        let rolls = active.should_roll(&self.config, segment_ms, bytes, max_timestamp, last_offset, now);
+        let rolls = self.should_roll(bytes, max_timestamp, last_offset, now);
         let done = rolls.and_then(|rolls| if rolls { self.roll_active(now) } else { self.write_missing_snapshot() });
         done.map_err(|error| self.refused(error))
+    }
+
+    fn should_roll(
+        &self,
+        bytes: usize,
+        max_timestamp: Timestamp,
+        last_offset: Offset,
+        now: Timestamp,
+    ) -> Result<bool, DiskError> {
+        let segment_ms = self.config.segment_ms_max().saturating_sub(self.roll_jitter_ms());
+        self.active().should_roll(&self.config, segment_ms, bytes, max_timestamp, last_offset, now)
     }
 
     /// The error of an append that wrote nothing. A later append may succeed if room or descriptors were missing; any other error takes the log offline.

@@ -1,7 +1,7 @@
-//! What makes a log shorter: DeleteRecords, retention, truncation, topic deletion.
+//! What makes a log shorter: DeleteRecords, truncation, topic deletion. `expiry` has retention.
 //!
-//! At every step, the remaining files form a log without a hole. Retention removes the oldest segment first, truncation
-//! the newest, and each removal is on stable storage before the next one begins. Files that readers may still use are
+//! At every step, the remaining files form a log without a hole. A truncation removes the newest segment
+//! first, and each removal is on stable storage before the next one begins. Files that readers may still use are
 //! renamed first and removed later by the caller.
 
 use std::io;
@@ -15,12 +15,10 @@ use super::Log;
 use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::disk::{Disk, Open};
 use crate::error::{DiskError, OffsetOutOfRange, StorageError};
-use crate::log_config::LogConfig;
 use crate::partition_dir::unique_dir_name;
 use crate::producer_state::ProducerState;
 use crate::removal::{self, Reason};
 use crate::replay;
-use crate::retention::{self, SegmentSummary};
 use crate::segment::{SNAPSHOT, Segment, TEMPORARY};
 use crate::snapshot;
 
@@ -90,118 +88,6 @@ impl Log {
             self.producers.on_high_watermark(offset);
         }
         self.give_up_below(offset)
-    }
-
-    /// Applies retention. Expired segments are renamed and leave the log; the caller deletes them after the delay.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    pub fn run_retention(
-        &mut self,
-        now: Timestamp,
-        high_watermark: Offset,
-    ) -> Result<Option<ScheduledDeletion>, StorageError> {
-        self.check_online()?;
-
-        let reason = if self.config.remote_storage_enable { Reason::Decided } else { Reason::Retention };
-        let mut count = if self.config.remote_storage_enable {
-            // The leader moves the start of a tiered log. Everything below it goes, and nothing else.
-            let everything = LogConfig { retention_bytes: 0, retention_ms: -1, ..LogConfig::default() };
-            self.expired(&everything, now, high_watermark.min(self.log_start_offset), Segment::retention_timestamp)?
-        } else {
-            self.expired(&self.config, now, high_watermark, Segment::retention_timestamp)?
-        };
-        if count == self.segments.len() {
-            match self.roll_expired(now) {
-                // The closed segments make room for the next attempt.
-                Err(error) if error.is_full() && count > 1 && !self.is_offline => count -= 1,
-                rolled => rolled.map_err(|error| self.broken_unless_full(error))?,
-            }
-        }
-        if count == 0 {
-            return Ok(None);
-        }
-
-        let removed: Vec<Arc<Segment>> = self.segments.iter().take(count).map(Arc::clone).collect();
-        self.save_history_up_to(removed.last().map_or(0, |segment| segment.base_offset()));
-        let mut first_base = self.segments.get(count).map_or(self.log_end_offset, |segment| segment.base_offset());
-        self.uphold(self.check_retention(first_base, high_watermark))?;
-        // Without the removed segments, recovery cannot make this snapshot again.
-        let synced = self.unsynced.sync_path(self.place.disk(), &self.place.path(first_base, SNAPSHOT));
-        synced.map_err(|error| if error.is_out_of_descriptors() { error } else { self.broken(error) })?;
-
-        let mut paths = Vec::new();
-        self.segments = self.segments.iter().skip(count).map(Arc::clone).collect();
-        self.increment_log_start_offset(first_base, reason)?;
-        self.publish();
-        self.check_online()?;
-        if self.segments.iter().all(|segment| segment.size() == 0) {
-            self.keep_last_epoch()?;
-        } else {
-            let synced = self.sync_first_epoch();
-            synced.or_else(|error| if error.is_out_of_descriptors() { Ok(()) } else { Err(self.broken(error)) })?;
-        }
-
-        // Oldest first, each name on stable storage before the next one: what a crash in between leaves has no hole.
-        for (index, segment) in removed.iter().enumerate() {
-            if index > 0 || self.unsynced.has_names() {
-                self.sync_dir().map_err(|error| self.broken(error))?;
-            }
-            match segment.mark_deleted(reason) {
-                Ok(renamed) => paths.extend(renamed),
-                Err(error) if !error.is_full() => return Err(self.broken(error).into()),
-                Err(error) => {
-                    // It stays, below the log start, and so do those after it: without them there would be a hole.
-                    let stay = removed.iter().skip(index).chain(self.segments.iter());
-                    self.segments = stay.map(Arc::clone).collect();
-                    self.publish();
-                    if index == 0 {
-                        return Err(error.into());
-                    }
-                    first_base = segment.base_offset();
-                    break;
-                }
-            }
-            self.unsynced.forget_segment(segment);
-        }
-
-        while let Some(&offset) = self.snapshots.first().filter(|offset| **offset < first_base) {
-            self.remove_snapshot(offset).map_err(|error| self.broken_unless_full(error))?;
-        }
-        self.unsynced.add_name();
-        Ok(Some(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths, reason }))
-    }
-
-    /// How many segments `limits` would delete below `bound`.
-    pub(super) fn expired(
-        &self,
-        limits: &LogConfig,
-        now: Timestamp,
-        bound: Offset,
-        timestamp: impl Fn(&Segment) -> Result<Timestamp, DiskError>,
-    ) -> Result<usize, DiskError> {
-        let summary = |(index, segment): (usize, &Arc<Segment>)| SegmentSummary {
-            end_offset: self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset()),
-            size: segment.size(),
-        };
-        let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
-        let age = |index: usize| match self.segments.get(index) {
-            // An empty segment stands before a wide gap. Its file is younger than the records after it.
-            Some(segment) if segment.size() == 0 && index + 1 < self.segments.len() => {
-                self.segments.get(index + 1).map_or(Ok(now), |next| timestamp(next))
-            }
-            segment => segment.map_or(Ok(now), |segment| timestamp(segment)),
-        };
-        retention::deletable(&summaries, limits, now, self.log_start_offset, bound, age)
-    }
-
-    /// Closes an active segment that is about to leave the disk. On a full disk it needs only empty files: the segment does without the
-    /// end of its indexes, and the producers without a snapshot. A tiered log writes that later.
-    pub(super) fn roll_expired(&mut self, now: Timestamp) -> Result<(), DiskError> {
-        match self.roll_active(now) {
-            Err(error) if error.is_full() && !self.is_offline => self.begin_segment(self.log_end_offset, now),
-            rolled => rolled,
-        }
     }
 
     /// The log is about to be cut at `offset`: the recovery point goes back if it lies past that offset. Its checkpoint is

@@ -47,34 +47,38 @@ impl Log {
         }
     }
 
-    /// Syncs the leader epoch checkpoint. Recovery rebuilds a torn checkpoint from the batches, which an empty log does not have.
-    /// A full disk is no error, because retention must still free space.
-    pub(super) fn keep_last_epoch(&mut self) -> Result<(), DiskError> {
+    /// Adds the shortened epochs to the files that wait for a sync. A full disk is no error, because retention must still free space.
+    pub(super) fn plan_sync_of_epochs(&mut self) -> Result<(), DiskError> {
         let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let bytes = checkpoint::encode_epochs(&self.leader_epochs);
-        let disk = self.place.disk();
-        let mut written = disk.replace(&path, &bytes).map_err(DiskError::new("write", &path));
+        // Recovery rebuilds a missing checkpoint from the batches, which an empty log does not have. The file's blocks need no new space.
+        if self.leader_epochs_unwritten && self.log_start_offset == self.log_end_offset {
+            let bytes = checkpoint::encode_epochs(&self.leader_epochs);
+            match overwrite(self.place.disk(), &path, &bytes).map_err(DiskError::new("write", &path)) {
+                Ok(()) => self.leader_epochs_unwritten = false,
+                Err(error) if error.is_full() => {}
+                Err(error) => return Err(error),
+            }
+        }
 
-        // The old file must not stay, or the next start would take the deleted segments for lost. Its blocks need no new space.
-        if written.as_ref().is_err_and(DiskError::is_full) {
-            written = overwrite(disk, &path, &bytes).map_err(DiskError::new("write", &path));
-            self.unsynced.add_name();
+        if self.leader_epochs_unwritten {
+            return self.remove_outdated_epochs();
         }
-        if written.as_ref().is_err_and(DiskError::is_full) {
-            self.leader_epochs_unwritten = true;
-            written = self.sync_first_epoch();
-        }
-        written.map_err(|error| self.broken(error))
+        self.unsynced.add_path(path);
+        Ok(())
     }
 
     /// Makes the shortened epochs durable, so that no start takes segments that were removed on purpose for lost.
     pub(super) fn sync_first_epoch(&mut self) -> Result<(), DiskError> {
-        let (disk, path) = (self.place.disk(), self.place.dir().join(LEADER_EPOCH_CHECKPOINT));
-        if !self.leader_epochs_unwritten {
-            return self.unsynced.sync_path(disk, &path);
+        if self.leader_epochs_unwritten {
+            return self.remove_outdated_epochs();
         }
-        // The disk is full. Without the file, a start reads the epochs from the batches.
-        removal::remove_file(disk, &path, Reason::NoRecords).map_err(DiskError::new("remove", &path))?;
+        self.unsynced.sync_path(self.place.disk(), &self.place.dir().join(LEADER_EPOCH_CHECKPOINT))
+    }
+
+    /// Removes a checkpoint that a full disk has left outdated. Without the file, a start reads the epochs from the batches.
+    fn remove_outdated_epochs(&mut self) -> Result<(), DiskError> {
+        let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
+        removal::remove_file(self.place.disk(), &path, Reason::NoRecords).map_err(DiskError::new("remove", &path))?;
         self.unsynced.forget_path(&path);
         self.unsynced.add_name();
         Ok(())
@@ -84,6 +88,5 @@ impl Log {
 fn overwrite(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = disk.open(path, Open::Create)?;
     file.write_all_at(bytes, 0)?;
-    file.truncate(bytes.len() as u64)?;
-    file.sync_data()
+    file.truncate(bytes.len() as u64)
 }

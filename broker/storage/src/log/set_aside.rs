@@ -92,6 +92,7 @@ impl Log {
         self.save_history_up_to(holding.base_offset());
         self.cutting(|log| {
             log.unsynced.sync_path(log.place.disk(), &log.place.path(holding.base_offset(), SNAPSHOT))?;
+            log.sync_names()?;
             for segment in &log.segments[..below] {
                 if segment.size() > 0 {
                     shelf.take(segment)?;

@@ -24,20 +24,13 @@ impl Log {
         self.needs_write_back().then(|| self.unsynced.next_piece(self.sync_handle(), self.active()))
     }
 
-    /// Whether the next append would first have to sync `partition.metadata`. If so, the next [`Log::sync_handle`] includes that file.
-    pub fn plan_sync_of_topic_id(&mut self) -> bool {
-        if self.is_topic_id_unsynced {
-            self.unsynced.add_path(self.place.dir().join(PARTITION_METADATA));
-        }
-        self.is_topic_id_unsynced
-    }
-
     /// The recovery point moves to what was synced.
     pub fn on_synced(&mut self, synced: &Synced, now: Timestamp) {
         self.is_topic_id_unsynced &= !synced.has_file(PARTITION_METADATA);
         if synced.truncations() == self.truncations {
             self.recovery_point = self.recovery_point.max(synced.up_to());
             self.unsynced.on_synced(synced);
+            self.is_oldest_name_unsynced &= !synced.has_names();
             if synced.is_whole() {
                 self.last_flush_time = now;
             }

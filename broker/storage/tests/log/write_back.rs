@@ -90,12 +90,12 @@ fn a_recovered_segment_that_rolls_during_its_sync_is_synced_again() {
 }
 
 #[test]
-fn a_planned_sync_of_the_topic_id_spares_the_first_append() {
+fn an_earlier_sync_of_the_topic_id_spares_the_first_append() {
     let disk = disk_with_log_dir();
     let mut log = Opener::sim(&disk).open();
-    assert!(log.plan_sync_of_topic_id());
+    assert!(log.expects_sync_for(&batch(NOW, &["first"]), NOW));
     log.on_synced(&log.sync_handle().sync().unwrap(), NOW);
-    assert!(!log.plan_sync_of_topic_id());
+    assert!(!log.expects_sync_for(&batch(NOW, &["first"]), NOW));
 
     disk.crash(Crash::Power(1));
     assert!(disk.bytes(Path::new("/data/topic-0/partition.metadata")).is_some_and(|bytes| !bytes.is_empty()));

@@ -20,6 +20,8 @@ struct State {
     hanging: Option<(PathBuf, Calls)>,
     /// The files of the calls that have blocked.
     blocked: Vec<PathBuf>,
+    /// The new name of each renamed file.
+    renamed: Vec<PathBuf>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,11 @@ impl HangingDisk {
     /// Whether a call for a file in this directory has blocked.
     pub(super) fn has_blocked(&self, directory: &Path) -> bool {
         self.0.0.lock().unwrap().blocked.iter().any(|file| file.starts_with(directory))
+    }
+
+    /// How often a rename has replaced this file.
+    pub(super) fn replacements_of(&self, path: &Path) -> usize {
+        self.0.0.lock().unwrap().renamed.iter().filter(|renamed| *renamed == path).count()
     }
 
     /// Waits while this kind of call hangs.
@@ -59,6 +66,7 @@ impl Disk for HangingDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.pass(from, Calls::All);
+        self.0.0.lock().unwrap().renamed.push(to.to_owned());
         OsDisk.rename(from, to)
     }
 

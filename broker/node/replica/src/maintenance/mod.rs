@@ -195,9 +195,8 @@ impl Due {
             }
         }
         if self.recovery_points {
-            directories.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {
-                Some(partition.recovery_point())
-            });
+            let recovery_point = Partition::recovery_point_to_checkpoint;
+            directories.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, recovery_point);
         }
         let high_watermark = |partition: &Partition| Some(partition.high_watermark());
         if self.high_watermarks
@@ -245,19 +244,24 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) 
         );
     }
     let high_watermark = partition.high_watermark();
-    let retain = |log: &mut Log| {
+    let begin = |log: &mut Log| {
         partition.apply_local_retention(log, now)?;
-        if partition.awaits_objects() { Ok(None) } else { log.run_retention(now, high_watermark) }
+        if partition.awaits_objects() { Ok(None) } else { log.begin_retention(now, high_watermark) }
     };
-    match partition.with_log_blocking(retain) {
+    let log_dir = partition.log_dir();
+    let removed = partition.with_log_blocking(begin).and_then(|expiry| {
+        let Some(expiry) = expiry else { return Ok(None) };
+        partition.tell_of_log_start();
+        partition.remove_expired(expiry).map(Some)
+    });
+    match removed {
         Ok(Some(deletion)) => {
             tracing::info!(
                 target: "kafka.log.UnifiedLog",
                 "[UnifiedLog partition={}] Deleting segments below offset {} due to log retention",
                 partition.topic_partition, partition.reader().log_start_offset()
             );
-            partition.tell_of_log_start();
-            node.replicas.schedule_deletion(partition.log_dir(), deletion);
+            node.replicas.schedule_deletion(log_dir, deletion);
         }
         // The topic was deleted meanwhile, or an earlier line has reported why the log is offline.
         Ok(None) | Err(StorageError::Offline | StorageError::Broken(_)) => {}

@@ -36,8 +36,8 @@ pub struct Directory {
     /// Its group committer.
     pub committer: Arc<Committer>,
     partitions: AtomicUsize,
-    /// What each checkpoint said when it was last written, as a hash: an idle broker writes nothing.
-    checkpointed: Mutex<BTreeMap<OffsetCheckpoint, u64>>,
+    /// What each checkpoint said when it was last written: an idle broker writes nothing.
+    checkpointed: Mutex<BTreeMap<OffsetCheckpoint, BTreeMap<TopicPartition, Offset>>>,
     /// A high watermark may have moved since the last checkpoint.
     has_moved: AtomicBool,
     /// A log was opened that the cleaner's checkpoint must list.

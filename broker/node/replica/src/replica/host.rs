@@ -24,7 +24,7 @@ use crate::metrics::traffic::Traffic;
 use crate::store_access::Remote;
 
 pub use mandate::Mandate;
-use workers::Workers;
+pub use workers::Workers;
 
 /// This broker, as its partitions know it.
 #[derive(Debug)]
@@ -69,7 +69,8 @@ pub struct Host {
     newest_image: ArcSwap<MetadataImage>,
     /// Whether `newest_image` has any tier. Without one, a read does not look for it.
     has_tiers: AtomicBool,
-    pub(super) workers: Workers,
+    /// The threads of the runtime.
+    pub workers: Workers,
     /// The epoch of its registration.
     pub broker_epoch: i64,
     clock: Arc<dyn Clock>,

@@ -445,6 +445,11 @@ impl Replicas {
         if is_written { Ok(()) } else { Err(StorageError::Offline) }
     }
 
+    /// As [`Replicas::write_bounds`], for a truncation. It writes nothing if the checkpoints fit the truncated log.
+    pub fn lower_bounds(&self, partition: &Partition) -> Result<(), StorageError> {
+        if self.directories.has_bounds_of(partition) { Ok(()) } else { self.write_bounds(partition) }
+    }
+
     /// Whether the metadata has this broker among the in-sync replicas of a hosted partition.
     pub fn is_in_sync(&self, partition: &Partition, broker: i32) -> bool {
         self.registration(partition).is_some_and(|registration| registration.isr.contains(&broker))

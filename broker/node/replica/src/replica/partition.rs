@@ -43,7 +43,7 @@ use super::waiting_followers::WaitingFollowers;
 use crate::metrics::traffic::{Counted, Meters};
 use crate::wake_chain;
 
-pub use following::LeadersAnswer;
+pub use following::{ExpectedTruncation, LeadersAnswer};
 use metadata::Pending;
 pub use milena_partition_core::Refusal;
 use mirroring::Mirrored;
@@ -92,8 +92,8 @@ pub struct Partition {
     has_readers_until_ms: AtomicI64,
     /// A copy of [`Log::is_marked_synced`] for readers without the append lock.
     is_marked_synced: AtomicBool,
-    /// A follower fetches nothing until the committer has synced its topic id.
-    awaits_topic_id: AtomicBool,
+    /// See [`ExpectedTruncation`].
+    expected_truncation: AtomicI64,
     pub(super) repair_state: RepairState,
     /// Whether the tier keeps this broker from leading.
     pub tier_state: TierState,
@@ -137,7 +137,7 @@ impl Partition {
             writes: Pace::default(),
             has_readers_until_ms: AtomicI64::new(0),
             is_marked_synced: AtomicBool::new(false),
-            awaits_topic_id: AtomicBool::new(false),
+            expected_truncation: AtomicI64::new(Offset::MAX),
             repair_state: RepairState::new(),
             tier_state: TierState::new(),
             is_removed: AtomicBool::new(false),

@@ -104,11 +104,6 @@ impl Connection {
         if self.is_kafka { usize::MAX } else { self.window.share(PARTITIONS_MAX) }
     }
 
-    /// Whether a later row of this leader could be taken for the answer to another fetch, once the log has been cut.
-    pub(super) fn may_mistake(&self, row: &Row) -> bool {
-        row.read_for.is_none() && !self.is_kafka
-    }
-
     pub(super) fn next_limits(&self) -> Limits {
         let idle_wait_ms = if self.is_idle { self.limits.idle_wait_ms } else { 0 };
         Limits { idle_wait_ms, response_bytes: self.window.answer_bytes() as i32, ..self.limits }

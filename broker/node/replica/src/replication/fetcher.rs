@@ -11,22 +11,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_partition_core::FetchPosition;
 use milena_protocol::fetch_request::{Lane, Stream};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use super::applying::{Applied, Applying};
 use super::connection::Connection;
 use super::messages::{Answer, Asked, Limits, Row};
+use super::slow_rows::{SLOW, SlowRows};
 use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::node::ReplicaNode;
 use crate::replica::followed::{Followed, Key, key_of};
-use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
+use crate::replica::partition::Partition;
 
 /// The first pause after a refusal. It is short, because usually one of the brokers is about to get newer metadata.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
-const USELESS_ANSWERS_MAX: u32 = 6;
 
 /// Follows one leader.
 pub(super) struct Fetcher {
@@ -35,6 +34,17 @@ pub(super) struct Fetcher {
     pub(super) leader: i32,
     pub(super) lane: Lane,
     pub(super) followed: Arc<Followed>,
+}
+
+/// The partitions of one connection that are between two fetches.
+#[derive(Default)]
+struct Fetches {
+    /// Those whose last row is applied.
+    again: Vec<Arc<Partition>>,
+    slow: SlowRows,
+    refused: Refused,
+    /// A log has been truncated, and a leader of an earlier release may still send rows for its old end.
+    must_reconnect: bool,
 }
 
 /// Partitions whose last fetch failed, and when to fetch them again.
@@ -128,13 +138,15 @@ impl Fetcher {
     /// in flight could be taken for answers to later fetches.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.ask_all();
-        let (mut refused, mut throttled) = (Refused::default(), Throttled::default());
+        let (mut fetches, mut throttled) = (Fetches::default(), Throttled::default());
         let quota = &self.node.replication_quotas.follower;
         let mut limits = quota.changes();
-        // The partitions of the last answers.
-        let mut again = Vec::new();
 
         loop {
+            if fetches.must_reconnect {
+                fetches.slow.finish().await;
+                return Ok(());
+            }
             if connection.stream.is_expiring() {
                 return Ok(());
             }
@@ -142,12 +154,12 @@ impl Fetcher {
             if connection.window.has_room() {
                 for key in self.followed.take_forgotten() {
                     connection.asked.remove(&key);
-                    refused.served(&key);
+                    fetches.refused.served(&key);
                     throttled.remove(&key);
                     // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.ask([key]);
                 }
-                if !self.ask_for_due(&mut connection, &mut throttled, &refused, std::mem::take(&mut again)).await? {
+                if !self.ask_for_due(&mut connection, &mut throttled, &mut fetches).await? {
                     return Ok(());
                 }
             }
@@ -155,10 +167,9 @@ impl Fetcher {
             let may_ask = connection.window.has_room();
             tokio::select! {
                 biased;
+                applied = fetches.slow.next() => self.on_applied(applied, &mut connection, &mut fetches),
                 rows = connection.answer(), if connection.window.under_way() > 0 => {
-                    if !self.take_rows(rows?, &mut connection, &mut refused, &mut again).await? {
-                        return Ok(());
-                    }
+                    self.take_rows(rows?, &mut connection, &mut fetches).await?;
                     if !connection.has_session() {
                         self.followed.ask(connection.asked.end_session());
                     }
@@ -177,50 +188,77 @@ impl Fetcher {
                         throttled.on_request(connection.window.under_way());
                     }
                 }
-                () = refused.over() => self.followed.ask(refused.take(Instant::now())),
+                () = fetches.refused.over() => self.followed.ask(fetches.refused.take(Instant::now())),
             }
         }
     }
 
-    /// Passes the rows of an answer to their partitions, and adds those that may fetch at once to `again`. Returns false if the
-    /// connection must end: a leader of an earlier release may still send rows for a log that has been cut.
-    async fn take_rows(
-        &self,
-        rows: Vec<Row>,
-        connection: &mut Connection,
-        refused: &mut Refused,
-        again: &mut Vec<Arc<Partition>>,
-    ) -> io::Result<bool> {
-        let (received, mut bytes, mut continues_stream, mut may_go_on) = (Instant::now(), 0, false, true);
+    /// Passes the rows of an answer to their partitions.
+    async fn take_rows(&self, rows: Vec<Row>, connection: &mut Connection, fetches: &mut Fetches) -> io::Result<()> {
+        let (received, mut bytes, mut continues_stream) = (Instant::now(), 0, false);
         for mut row in rows {
+            let key = row.key;
+            // Only a stream sends a row before the last one is applied. It continues if that one ends soon.
+            while fetches.slow.has(&key) && connection.asked.has_stream(&key) {
+                match timeout_at(received + SLOW, fetches.slow.next()).await {
+                    Ok(applied) => self.on_applied(applied, connection, fetches),
+                    Err(_) => connection.asked.remove(&key),
+                }
+            }
+
             let Some((partition, read_for)) = connection.asked.answered(&row) else { continue };
             let Some(partition) = partition.upgrade() else { continue };
+            let name = &partition.topic_partition;
             if row.answer == Answer::OutOfRange {
-                let bounds = connection.ask_for_bounds(self.node.id, &partition.topic_partition, read_for.leader_epoch);
-                row.answer = Box::pin(bounds).await?;
+                row.answer = Box::pin(connection.ask_for_bounds(self.node.id, name, read_for.leader_epoch)).await?;
+            }
+            if let Answer::Records { records, .. } = &row.answer {
+                self.node.replication_quotas.follower.record(name, records.len(), self.node.clock.monotonic());
             }
 
-            let cuts = partition.reader().cuts();
-            let is_served = self.take_over(&partition, read_for, &row.answer, refused.count(&row.key)).await;
-            if connection.may_mistake(&row) && partition.reader().was_cut_since(cuts) {
-                connection.asked.remove(&row.key);
-                may_go_on = false;
+            let (row_bytes, has_next) = (row.record_bytes(), row.next.is_some());
+            let row = Applying::new((&self.node, self.leader), partition, read_for, row, fetches.refused.count(&key));
+            let applied = fetches.slow.apply_or_queue(row).await;
+            if applied.as_ref().is_none_or(|applied| applied.is_served) {
+                bytes += row_bytes;
+                continues_stream |= has_next;
             }
-
-            if is_served {
-                refused.served(&row.key);
-                again.push(partition);
-                bytes += row.record_bytes();
-                continues_stream |= row.next.is_some();
-            } else {
-                if connection.asked.has_stream(&row.key) {
-                    connection.asked.remove(&row.key);
-                }
-                refused.add(row.key, self.backoff(), Instant::now());
+            match applied {
+                Some(applied) => self.on_applied(applied, connection, fetches),
+                None if has_next => {}
+                None => connection.asked.remove(&key),
             }
         }
         connection.window.on_answer(bytes, continues_stream, received);
-        Ok(may_go_on)
+
+        fetches.slow.start();
+        while fetches.slow.bytes() > connection.window.bytes_max() {
+            let applied = fetches.slow.next().await;
+            self.on_applied(applied, connection, fetches);
+        }
+        Ok(())
+    }
+
+    /// Decides when the partition of an applied row is fetched again.
+    fn on_applied(&self, applied: Applied, connection: &mut Connection, fetches: &mut Fetches) {
+        let Applied { key, partition, is_served, cuts_before, .. } = applied;
+        if let Some(cuts) = cuts_before
+            && !connection.is_kafka
+            && partition.reader().was_cut_since(cuts)
+        {
+            connection.asked.remove(&key);
+            fetches.must_reconnect = true;
+        }
+
+        if is_served {
+            fetches.refused.served(&key);
+            fetches.again.push(partition);
+        } else {
+            if connection.asked.has_stream(&key) {
+                connection.asked.remove(&key);
+            }
+            fetches.refused.add(key, self.backoff(), Instant::now());
+        }
     }
 
     /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
@@ -229,12 +267,15 @@ impl Fetcher {
         &self,
         connection: &mut Connection,
         throttled: &mut Throttled,
-        refused: &Refused,
-        again: Vec<Arc<Partition>>,
+        Fetches { again, slow, refused, .. }: &mut Fetches,
     ) -> io::Result<bool> {
         let reports_compaction = self.node.image().features.replicas_report_compaction();
         let (mut questions, mut has_throttled) = (Vec::new(), false);
-        for partition in self.followed.take_due(again, connection.partitions_max()) {
+        for partition in self.followed.take_due(std::mem::take(again), connection.partitions_max()) {
+            // It returns to `again` when its row is applied.
+            if slow.has(&key_of(&partition)) {
+                continue;
+            }
             let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
             if !reports_compaction {
                 fetch.cleaned = 0;
@@ -274,59 +315,5 @@ impl Fetcher {
     fn is_limited(&self, partition: &Partition) -> bool {
         let ReplicaNode { replicas, replication_quotas, id, .. } = &*self.node;
         replication_quotas.follower.is_throttled(&partition.topic_partition) && !replicas.is_in_sync(partition, *id)
-    }
-
-    /// Passes an answer to its partition. Returns false if the next fetch must wait.
-    /// `failures` is the number of the partition's failed fetches in a row.
-    async fn take_over(&self, partition: &Partition, read_for: FetchPosition, answer: &Answer, failures: u32) -> bool {
-        let name = &partition.topic_partition;
-        let answer = match *answer {
-            Answer::Records { ref records, high_watermark, log_start_offset, gap_end, cleaned_everywhere } => {
-                let quota = &self.node.replication_quotas.follower;
-                quota.record(name, records.len(), self.node.clock.monotonic());
-                // The other partitions must not wait for a sync, so the records are fetched again. But a throttle would count them twice.
-                if !records.is_empty() && !quota.is_throttled(name) && partition.pause_for_topic_id().await {
-                    return false;
-                }
-                LeadersAnswer::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
-            }
-            Answer::Other(answer) => LeadersAnswer::Other(answer),
-            Answer::OutOfRange => return false,
-            Answer::Refused(error) => {
-                tracing::debug!(
-                    target: "kafka.server.ReplicaFetcherThread",
-                    "broker {} does not serve {name}: {error}", self.leader
-                );
-                return false;
-            }
-        };
-
-        let write_checkpoints = || self.node.replicas.write_bounds(partition);
-        match partition.on_fetch_answer(read_for, answer, self.node.now(), write_checkpoints).await {
-            Ok(is_useful) => {
-                if !is_useful && failures == USELESS_ANSWERS_MAX {
-                    tracing::warn!(
-                        target: "kafka.server.ReplicaFetcherThread",
-                        "Replication of {name} is not making progress: the records from the leader, broker {}, cannot \
-                         be appended to this follower's log, which ends at offset {} in leader epoch {}. Reassign \
-                         this replica to another broker",
-                        self.leader, read_for.fetch_offset, read_for.last_fetched_epoch
-                    );
-                }
-                is_useful
-            }
-            // The partition waits for what it needs of the tier.
-            Err(AppendFailure::Partition(PartitionError::Refused(Refusal::OffsetNotAvailable))) => false,
-            Err(error) => {
-                if failures == 0 {
-                    tracing::warn!(
-                        target: "kafka.server.ReplicaFetcherThread",
-                        "Cannot apply the fetch response from broker {} to {name}. The follower will retry: {error}",
-                        self.leader
-                    );
-                }
-                false
-            }
-        }
     }
 }

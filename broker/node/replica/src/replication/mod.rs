@@ -8,12 +8,14 @@
 //! What is asked for and what an answer means is decided by the partition's core (`broker/logic/partition-core`); here is what waits
 //! for the network, and `messages` has its bytes.
 
+mod applying;
 mod connection;
 mod fetcher;
 mod in_sync;
 mod lanes;
 mod messages;
 mod questions;
+mod slow_rows;
 mod throttled;
 mod window;
 

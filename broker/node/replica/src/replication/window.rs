@@ -65,13 +65,18 @@ impl Window {
         self.share(self.response_bytes)
     }
 
+    /// The limit of all answers in flight together.
+    pub(super) fn bytes_max(&self) -> usize {
+        USUAL * self.response_bytes
+    }
+
     /// Whether another request may be sent.
     pub(super) fn has_room(&self) -> bool {
         if self.is_single {
             return self.sent.is_empty();
         }
         let bytes = || self.sent.iter().map(|(_, bytes)| bytes).sum::<usize>() + self.answer_bytes();
-        self.sent.len() < USUAL || (self.sent.len() < self.size && bytes() <= USUAL * self.response_bytes)
+        self.sent.len() < USUAL || (self.sent.len() < self.size && bytes() <= self.bytes_max())
     }
 
     /// Whether a request should be sent even without a partition, so that the leader can send ahead.

@@ -30,6 +30,8 @@ use milena_metadata::decide::{is_internal, validate_topic_name};
 const NOT_ASKED: i32 = i32::MIN;
 /// First flexible version.
 const FLEXIBLE: i16 = 9;
+/// A response with more partitions takes milliseconds to build, so it leaves the threads that serve connections.
+const PARTITIONS_INLINE_MAX: usize = 2_000;
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -61,7 +63,12 @@ pub(super) async fn handle(
             create_missing(context, &image, names).await;
         }
     }
-    let mut topics = asked.rows(context, &image, describe_topic);
+    let rows = || asked.rows(context, &image, describe_topic);
+    let mut topics = if asked.partition_count(&image) > PARTITIONS_INLINE_MAX {
+        node.replicas.host().workers.compute(rows).await
+    } else {
+        rows()
+    };
     if request.include_topic_authorized_operations {
         for topic in &mut topics {
             let Some(name) = &topic.name else { continue };
@@ -134,14 +141,22 @@ impl Asked {
         }
     }
 
+    /// The topics that are asked for and exist.
+    fn topics<'a>(&'a self, image: &'a MetadataImage) -> Box<dyn Iterator<Item = &'a Arc<TopicImage>> + 'a> {
+        match self {
+            Self::All => Box::new(image.topics.iter()),
+            Self::Names(names) => Box::new(names.iter().filter_map(|name| image.topics.by_name(name))),
+            Self::Ids(ids) => Box::new(ids.iter().filter_map(|id| image.topics.by_id(*id))),
+        }
+    }
+
+    fn partition_count(&self, image: &MetadataImage) -> usize {
+        self.topics(image).map(|topic| topic.partitions.len()).sum()
+    }
+
     /// Whether a broker leads a partition that is asked for.
     fn is_led_by(&self, image: &MetadataImage, broker: i32) -> bool {
-        let leads = |topic: &Arc<TopicImage>| topic.partitions.values().any(|partition| partition.leader == broker);
-        match self {
-            Self::All => image.topics.iter().any(leads),
-            Self::Names(names) => names.iter().filter_map(|name| image.topics.by_name(name)).any(leads),
-            Self::Ids(ids) => ids.iter().filter_map(|id| image.topics.by_id(*id)).any(leads),
-        }
+        self.topics(image).any(|topic| topic.partitions.values().any(|partition| partition.leader == broker))
     }
 }
 

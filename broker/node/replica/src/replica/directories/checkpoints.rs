@@ -1,7 +1,6 @@
 //! Writes the checkpoint files of the log dirs.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -31,10 +30,12 @@ impl Directories {
 
     /// The same as [`Directories::write_checkpoints`] without the high watermarks, which change all the time.
     pub fn write_bounds(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
-        let recovery_points =
-            self.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {
-                Some(partition.recovery_point())
-            });
+        let recovery_points = self.write_checkpoint(
+            log_dir,
+            OffsetCheckpoint::RecoveryPoint,
+            partitions,
+            Partition::recovery_point_to_checkpoint,
+        );
 
         let log_starts = self.write_checkpoint(
             log_dir,
@@ -46,6 +47,19 @@ impl Directories {
             partition.reader().first_dirty_offset()
         });
         recovery_points && log_starts && cleaned
+    }
+
+    /// Whether the checkpoints have this partition's log start and first dirty offset, and no higher recovery point than its own.
+    /// Call it under the partition's append lock. It waits for a checkpoint that is being written.
+    pub fn has_bounds_of(&self, partition: &Partition) -> bool {
+        let directory = &self.all[partition.log_dir()];
+        let checkpointed = directory.checkpointed.lock();
+        // The outer `None` means that the content of the file is unknown.
+        let listed = |file| checkpointed.get(&file).map(|entries| entries.get(&partition.topic_partition).copied());
+        !directory.health.is_offline()
+            && listed(OffsetCheckpoint::RecoveryPoint).is_some_and(|it| it.unwrap_or(0) <= partition.recovery_point())
+            && listed(OffsetCheckpoint::LogStartOffset) == Some(partition.start_to_checkpoint())
+            && listed(OffsetCheckpoint::Cleaner) == Some(partition.reader().first_dirty_offset())
     }
 
     /// Writes one checkpoint file of one log dir. Answers whether it is on disk.
@@ -77,13 +91,16 @@ impl Directories {
             let kept = self.with(log_dir, |dir| dir.checkpointed(checkpoint, unopened)).flatten();
             entries.extend(kept.map(|offset| (unopened.clone(), offset)));
         }
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&entries);
-        if checkpointed.insert(checkpoint, hash) == Some(hash) {
+        if checkpointed.get(&checkpoint) == Some(&entries) {
             return true;
         }
+
+        checkpointed.remove(&checkpoint);
         let written = self.with(log_dir, |dir| dir.write_checkpoint(checkpoint, &entries));
+        if let Some(Ok(())) = written {
+            checkpointed.insert(checkpoint, entries);
+        }
         if let Some(Err(error)) = &written {
-            checkpointed.remove(&checkpoint);
             if error.is_full() {
                 // The old one stays, which is only older; the next round tries again.
                 tracing::warn!(

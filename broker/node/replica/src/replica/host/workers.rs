@@ -1,21 +1,24 @@
-//! Keeps one thread of the runtime free of writes. A write that runs where it is called blocks its thread if the disk hangs.
+//! Keeps one thread of the runtime free for sockets and timers, while the others write or compute.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
-/// Counts the threads of the runtime that write.
+/// Counts the threads of the runtime whose work may take long.
 #[derive(Debug)]
-pub(in crate::replica) struct Workers {
-    writing: AtomicUsize,
-    writing_max: usize,
+pub struct Workers {
+    busy: AtomicUsize,
+    busy_max: usize,
+    /// Limits the long computations, and with them their memory.
+    computations: Semaphore,
 }
 
-/// A thread of the runtime may write until this is dropped.
+/// A thread of the runtime may write or compute until this is dropped.
 #[derive(Debug)]
-pub(in crate::replica) struct Writing<'a>(&'a AtomicUsize);
+pub(in crate::replica) struct Busy<'a>(&'a AtomicUsize);
 
-impl Drop for Writing<'_> {
+impl Drop for Busy<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -24,13 +27,20 @@ impl Drop for Writing<'_> {
 impl Workers {
     /// Those of the current runtime.
     pub(super) fn new() -> Self {
-        let threads = Handle::try_current().map_or(usize::MAX, |runtime| runtime.metrics().num_workers());
-        Self { writing: AtomicUsize::new(0), writing_max: threads - 1 }
+        let threads = Handle::try_current().map_or(Semaphore::MAX_PERMITS, |runtime| runtime.metrics().num_workers());
+        Self { busy: AtomicUsize::new(0), busy_max: threads - 1, computations: Semaphore::new(threads) }
     }
 
-    /// `None` if the calling thread is the last one that does not write.
-    pub(in crate::replica) fn begin_writing(&self) -> Option<Writing<'_>> {
-        let (before, writing) = (self.writing.fetch_add(1, Ordering::Relaxed), Writing(&self.writing));
-        (before < self.writing_max).then_some(writing)
+    /// Returns `None` if the calling thread is the last free one.
+    pub(in crate::replica) fn occupy(&self) -> Option<Busy<'_>> {
+        let before = self.busy.fetch_add(1, Ordering::Relaxed);
+        let busy = Busy(&self.busy);
+        (before < self.busy_max).then_some(busy)
+    }
+
+    /// Runs a long computation on this thread, whose other tasks move to another one.
+    pub async fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _turn = self.computations.acquire().await;
+        crate::env::blocking(work)
     }
 }

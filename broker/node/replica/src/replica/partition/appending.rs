@@ -76,7 +76,7 @@ impl Partition {
         // Without the append lock, so that other producers can append at the same time. Errors of the batch are answered
         // after those of the partition, by `Log::append_prepared`.
         let prepared =
-            self.checks.run(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
+            self.validate(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
         let mut locked = self.lock_to_append(term, acks).await;
         if matches!(locked, Err(Refusal::NotLeader)) || self.host.mandate.has_lapsed() {
             drop(locked);
@@ -96,6 +96,7 @@ impl Partition {
             return Err(AppendError::from(unexpected).into());
         }
 
+        self.predict_write(&log, prepared.records(), now);
         let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
         let info = self.on_appended(&mut log, result)?;
         let wait = self.core.lock().acknowledgement(acks, info.last_offset + 1);

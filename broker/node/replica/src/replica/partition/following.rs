@@ -1,10 +1,12 @@
 //! What a follower of a partition asks its leader for, and what an answer does to its log.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_integrity::Integrity;
 use milena_partition_core::{FetchAnswer, FetchPosition, FetchRow, FetchedBatches, FollowerAction, FollowerFetch};
 use milena_protocol::{Offset, Timestamp};
+use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AppendError, Log, Replicated, StorageError};
 
 use super::{AppendFailure, Partition, PartitionError, Refusal};
@@ -29,11 +31,22 @@ pub enum LeadersAnswer<'a> {
     Other(FetchAnswer),
 }
 
+/// While this exists, checkpoints list the recovery point that the partition will have after a truncation. So the first truncation
+/// of a response writes the checkpoint for all of them. A recovery point that is too low only lets a recovery read more.
+#[derive(Debug)]
+pub struct ExpectedTruncation(Arc<Partition>);
+
+impl Drop for ExpectedTruncation {
+    fn drop(&mut self) {
+        self.0.expected_truncation.store(Offset::MAX, Ordering::SeqCst);
+    }
+}
+
 impl Partition {
     /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, waits
-    /// for a rebuild or for the sync of its topic id, has a log dir that hangs, or must stay out of the ISR.
+    /// for a rebuild, has a log dir that hangs, or must stay out of the ISR.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
-        let waits = self.repair_state.is_paused.load(Ordering::SeqCst) || self.awaits_topic_id.load(Ordering::SeqCst);
+        let waits = self.repair_state.is_paused.load(Ordering::SeqCst);
         // Kafka's controller would let a replica into the ISR that it cannot elect, and then elect no other.
         let stays_out =
             |it: &Integrity| !it.may_replicate() || (it.needs_repair() && self.host.newest_image().is_joined);
@@ -58,10 +71,23 @@ impl Partition {
         self.host.following.ask(self);
     }
 
-    /// Returns true if an append would first sync the topic id. The committer then syncs it, and fetches stop until it has.
-    pub async fn pause_for_topic_id(&self) -> bool {
-        let mut log = self.lock().await;
-        !self.is_offline() && self.await_topic_id(&mut log)
+    /// Whether an append of these batches would wait for the append lock or for a sync.
+    pub fn would_wait_for(&self, records: &[u8], now: Timestamp) -> bool {
+        self.log.try_lock().map_or(true, |log| !records.is_empty() && log.expects_sync_for(records, now))
+    }
+
+    /// The leader has answered that its log has only the records before the end of this epoch in common with this one.
+    pub fn expect_truncation(self: &Arc<Self>, leaders: EpochEndOffset) -> ExpectedTruncation {
+        let own_end = self.reader.end_offset_for_epoch(leaders.leader_epoch).map_or(Offset::MAX, |own| own.end_offset);
+        self.expected_truncation.store(leaders.end_offset.min(own_end).max(0), Ordering::SeqCst);
+        ExpectedTruncation(Arc::clone(self))
+    }
+
+    /// The recovery point, or the lower offset of an [`ExpectedTruncation`].
+    #[expect(clippy::unnecessary_wraps, reason = "other checkpoints omit some partitions")]
+    pub(crate) fn recovery_point_to_checkpoint(&self) -> Option<Offset> {
+        let limit = self.expected_truncation.load(Ordering::SeqCst);
+        Some(self.recovery_point().min(limit))
     }
 
     /// The leader has sent an answer that it read for the position `read_for`. It is dropped unless this log ends there.
@@ -90,7 +116,7 @@ impl Partition {
             } => {
                 let log_start_offset = self.start_to_follow(leaders_start, read_for.fetch_offset)?;
                 holds_start = log_start_offset < leaders_start;
-                let replicated = self.checks.run(|| Replicated::new(records)).map_err(AppendError::from)?;
+                let replicated = self.validate(|| Replicated::new(records)).map_err(AppendError::from)?;
                 let batches = FetchedBatches::of(&replicated);
                 let answer =
                     FetchAnswer::Records { batches, high_watermark, log_start_offset, gap_end, cleaned_everywhere };
@@ -161,6 +187,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(), AppendFailure> {
         let Some(replicated) = replicated else { return Ok(()) };
+        self.predict_write(log, replicated.records(), now);
         let result = self.write(|| log.append_replicated(replicated, now)).await;
         match &result {
             Ok(info) => {

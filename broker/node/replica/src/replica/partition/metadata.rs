@@ -148,10 +148,6 @@ impl Partition {
         }
         self.on_log_changed(log);
         self.request_synced_mark(log);
-        if registration.adding_replicas.contains(&self.host.id) {
-            // Sync the topic id now. Otherwise the new replica would drop its first fetch response, which is often large.
-            self.await_topic_id(log);
-        }
 
         let now = self.published();
         let leader = now.followed_leader();

@@ -63,10 +63,11 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Offset, AppendFailure> {
         let bytes = &mut records[..];
-        let stamped = self.checks.run(move || Replicated::stamped(bytes, leader_epoch)).map_err(AppendError::from)?;
+        let stamped = self.validate(move || Replicated::stamped(bytes, leader_epoch)).map_err(AppendError::from)?;
         let (mut log, _) = self.lock_to_append(Some(leader_epoch), -1).await?;
         self.check_mirror(leader_epoch, &COPYING)?;
 
+        self.predict_write(&log, stamped.records(), now);
         let result = self.write(|| log.append_mirrored(&stamped, at, leader_epoch, now)).await;
         Ok(self.on_mirrored(&mut log, result)?)
     }

@@ -12,7 +12,7 @@ use milena_metadata::PartitionRegistration;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::integrity::common;
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::{Log, LogConfig, MirrorPhase, Reason, StorageError};
+use milena_storage::{Expiry, ExpiryStep, Log, LogConfig, MirrorPhase, Reason, ScheduledDeletion, StorageError};
 
 use super::Partition;
 use crate::replica::committer::{Commit, Need};
@@ -41,14 +41,17 @@ impl Partition {
         }
     }
 
-    /// Stops a follower's fetches until the committer has synced `partition.metadata`. Returns false if that is synced already.
-    pub(super) fn await_topic_id(&self, log: &mut Log) -> bool {
-        let is_unsynced = log.plan_sync_of_topic_id();
-        if is_unsynced {
-            self.awaits_topic_id.store(true, Ordering::SeqCst);
-            self.request_commit(Need::Awaited);
+    /// Removes the segments that retention has given up. It holds the append lock for the renames, but not for the syncs. Blocks.
+    pub(crate) fn remove_expired(&self, mut expiry: Expiry) -> Result<ScheduledDeletion, StorageError> {
+        loop {
+            let write = self.progress().begin_write();
+            let synced = expiry.sync();
+            drop(write);
+            match self.with_log_blocking(|log| log.remove_expired(synced))? {
+                ExpiryStep::Next(next) => expiry = next,
+                ExpiryStep::Done(deletion) => return Ok(deletion),
+            }
         }
-        is_unsynced
     }
 
     /// Whether the replica has synced before each acknowledgement, also before the last crash.
@@ -239,17 +242,14 @@ impl Partition {
 impl Commit for Partition {
     fn commit(&self, need: Need, now: Timestamp) -> bool {
         if self.is_offline() {
-            // If a repair revives the replica, the flag must not keep it from fetching.
-            self.awaits_topic_id.store(false, Ordering::SeqCst);
             self.fail_with_log_dir();
             return false;
         }
 
-        let (synced, has_synced, for_topic_id) = loop {
-            let (handle, for_topic_id) = {
+        let (synced, has_synced) = loop {
+            let handle = {
                 let log = self.lock_blocking();
-                let handle = if need == Need::WriteBack { log.write_back_handle() } else { Some(log.sync_handle()) };
-                (handle, need != Need::WriteBack && self.awaits_topic_id.load(Ordering::SeqCst))
+                if need == Need::WriteBack { log.write_back_handle() } else { Some(log.sync_handle()) }
             };
             let Some(handle) = handle else { return false };
             let has_synced = !handle.is_empty();
@@ -263,7 +263,7 @@ impl Commit for Partition {
                     );
                     std::thread::sleep(DESCRIPTOR_WAIT);
                 }
-                synced => break (synced, has_synced, for_topic_id),
+                synced => break (synced, has_synced),
             }
         };
 
@@ -292,10 +292,6 @@ impl Commit for Partition {
                 }
             }
         });
-        if for_topic_id {
-            self.awaits_topic_id.store(false, Ordering::SeqCst);
-            self.host.following.ask(self);
-        }
         has_synced
     }
 }
