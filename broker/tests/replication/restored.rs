@@ -182,7 +182,8 @@ fn a_paused_follower_quarantines_what_a_leader_with_current_metadata_deletes() {
         cluster.partition().filter(|it| it.leader_id == 1)
     });
     cluster.until_all_expired(1);
-    cluster.until_printed(2, &format!("to {}. Retention is paused", RECORDS - 1));
+    // If broker 1 deletes the records before the follower's first fetch, the follower empties its log and words the warning differently.
+    cluster.until_printed(2, &format!("the offsets 0 to {}", RECORDS - 1));
 
     let kept = quarantined(&cluster, 2);
     assert!((0..RECORDS).all(|number| kept.contains(&format!("record-{number}"))), "{kept}");
