@@ -65,7 +65,7 @@ fn the_rolls_of_a_plain_log_wait_for_no_sync() {
 /// The fetcher itself waited for that sync.
 #[test]
 fn a_follower_serves_its_other_partitions_while_a_compacted_log_rolls() {
-    let node = Hanging::start_with(NEVER_HANGS);
+    let node = Hanging::start_with(&format!("{NEVER_HANGS}log.dirs=DIR\n"));
     let compacted = node.create_with("compacted", &[2, 1], ("cleanup.policy", "compact"));
     node.create_with(TOPIC, &[2, 1], ("min.insync.replicas", "2"));
     assert_eq!(node.append(2, "compacted", -1, LARGE_BYTES), 0);
@@ -79,10 +79,26 @@ fn a_follower_serves_its_other_partitions_while_a_compacted_log_rolls() {
     assert_eq!(node.append(2, "compacted", -1, 1), 0);
 }
 
-/// The fetcher waited for each write to the slow log dir.
+/// The fetcher itself wrote to each log dir.
 #[test]
-fn after_one_slow_write_a_follower_waits_for_no_write_to_that_log_dir() {
+fn a_follower_serves_its_other_log_dir_from_the_first_blocked_write_on() {
     let node = Hanging::start_with(NEVER_HANGS);
+    let slow = node.create_with("slow", &[2, 1], ("retention.ms", "-1"));
+    node.create_with(TOPIC, &[2, 1], ("min.insync.replicas", "2"));
+
+    node.disk.hang(&slow, Calls::All);
+    let waiting = node.send(2, "slow", 0, -1);
+    until("the write blocks", || node.disk.has_blocked(&slow).then_some(()));
+    node.until_served(2, TOPIC, 0);
+
+    node.disk.resume();
+    assert_eq!(error_of(waiting), 0);
+}
+
+/// The fetcher waited for each slow write.
+#[test]
+fn after_one_slow_write_a_follower_with_one_log_dir_waits_for_no_further_write() {
+    let node = Hanging::start_with(&format!("{NEVER_HANGS}log.dirs=DIR\n"));
     let slow = node.create_with("slow", &[2, 1], ("retention.ms", "-1"));
     node.create_with(TOPIC, &[2, 1], ("min.insync.replicas", "2"));
 

@@ -55,9 +55,15 @@ impl Applying {
         Self { key, partition, bytes, node, leader, read_for, row, failures, truncation: None }
     }
 
-    /// Whether the row would wait for the append lock or for a sync.
+    /// Whether the row would wait for the append lock, or do more on the disk than append.
     pub(super) fn must_wait(&self) -> bool {
         match &self.row.answer {
+            // A new log start rewrites the leader epochs, and may quarantine records.
+            Answer::Records { log_start_offset, .. }
+                if *log_start_offset > self.partition.reader().log_start_offset() =>
+            {
+                true
+            }
             Answer::Records { records, .. } => self.partition.would_wait_for(records, self.node.now()),
             // A truncation follows.
             Answer::Other(_) => true,

@@ -138,7 +138,8 @@ impl Fetcher {
     /// in flight could be taken for answers to later fetches.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.ask_all();
-        let (mut fetches, mut throttled) = (Fetches::default(), Throttled::default());
+        let mut fetches = Fetches { slow: SlowRows::new(self.node.replicas.directories().len()), ..Fetches::default() };
+        let mut throttled = Throttled::default();
         let quota = &self.node.replication_quotas.follower;
         let mut limits = quota.changes();
 
@@ -231,7 +232,11 @@ impl Fetcher {
         }
         connection.window.on_answer(bytes, continues_stream, received);
 
+        // One request then reports all quick rows.
         fetches.slow.start();
+        while let Some(applied) = fetches.slow.next_if_quick().await {
+            self.on_applied(applied, connection, fetches);
+        }
         while fetches.slow.bytes() > connection.window.bytes_max() {
             let applied = fetches.slow.next().await;
             self.on_applied(applied, connection, fetches);

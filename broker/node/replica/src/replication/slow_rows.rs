@@ -1,7 +1,8 @@
 //! Applies rows in tasks of their own, so that a fetcher does not wait for one partition while others have records.
 //!
-//! The fetcher applies a row itself if that looks quick. It cannot foresee the first slow write, but after one it treats the whole
-//! log dir as slow for a while. A partition is not fetched while its row is in a task.
+//! The first slow write cannot be foreseen, but after one the whole log dir counts as slow for a while. With one log dir, the fetcher
+//! applies the rows that look quick itself. With several, tasks write those too, and the fetcher waits only while they make progress.
+//! A partition is not fetched while its row is in a task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::applying::{Applied, Applying};
 use crate::replica::followed::Key;
@@ -39,11 +40,18 @@ pub(super) struct SlowRows {
     queued: Vec<Applying>,
     tasks: JoinSet<Applied>,
     partitions: BTreeSet<Key>,
+    /// Those of them whose row looks quick, with their log dirs.
+    quick: BTreeMap<Key, usize>,
     bytes: usize,
     log_dirs: BTreeMap<usize, LogDir>,
+    has_several_log_dirs: bool,
 }
 
 impl SlowRows {
+    pub(super) fn new(log_dirs: usize) -> Self {
+        Self { has_several_log_dirs: log_dirs > 1, ..Self::default() }
+    }
+
     /// Whether this partition has a row that is not applied yet.
     pub(super) fn has(&self, key: &Key) -> bool {
         self.partitions.contains(key)
@@ -54,17 +62,21 @@ impl SlowRows {
         self.bytes
     }
 
-    /// Applies a row if that looks quick. Otherwise it queues the row for [`SlowRows::start`], and returns `None`.
+    /// Applies a row now, or queues it for [`SlowRows::start`] and returns `None`.
     pub(super) async fn apply_or_queue(&mut self, mut row: Applying) -> Option<Applied> {
-        let slow_until = self.log_dirs.get(&row.partition.log_dir()).and_then(|log_dir| log_dir.slow_until);
+        let log_dir = row.partition.log_dir();
+        let slow_until = self.log_dirs.get(&log_dir).and_then(|log_dir| log_dir.slow_until);
         let is_disk_slow = row.bytes > 0 && slow_until.is_some_and(|until| Instant::now() < until);
-        if !is_disk_slow && !row.must_wait() {
+        if is_disk_slow || row.must_wait() {
+            row.prepare_to_wait();
+        } else if self.has_several_log_dirs && row.bytes > 0 {
+            self.quick.insert(row.key, log_dir);
+        } else {
             let applied = row.apply().await;
             self.note_duration(&applied);
             return Some(applied);
         }
 
-        row.prepare_to_wait();
         self.partitions.insert(row.key);
         self.bytes += row.bytes;
         self.queued.push(row);
@@ -92,8 +104,23 @@ impl SlowRows {
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         };
         self.partitions.remove(&applied.key);
+        self.quick.remove(&applied.key);
         self.bytes -= applied.bytes;
         self.note_duration(&applied);
+        applied
+    }
+
+    /// As [`SlowRows::next`], while a row that looks quick is left. Returns `None` once they are all applied, or turn out to be slow.
+    pub(super) async fn next_if_quick(&mut self) -> Option<Applied> {
+        if self.quick.is_empty() {
+            return None;
+        }
+        let applied = timeout(SLOW, self.next()).await.ok();
+        if applied.is_none() {
+            for log_dir in std::mem::take(&mut self.quick).into_values() {
+                self.note_slow(log_dir);
+            }
+        }
         applied
     }
 
@@ -106,7 +133,11 @@ impl SlowRows {
 
     fn note_duration(&mut self, applied: &Applied) {
         if applied.duration > SLOW {
-            self.log_dirs.entry(applied.partition.log_dir()).or_default().slow_until = Some(Instant::now() + SLOW_FOR);
+            self.note_slow(applied.partition.log_dir());
         }
+    }
+
+    fn note_slow(&mut self, log_dir: usize) {
+        self.log_dirs.entry(log_dir).or_default().slow_until = Some(Instant::now() + SLOW_FOR);
     }
 }
