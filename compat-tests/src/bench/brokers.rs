@@ -84,6 +84,11 @@ impl Program {
         self.command_on(pinned::BROKER_CORE, class)
     }
 
+    /// The command that runs one of Kafka's tools on both cores.
+    pub(super) fn tool(&self, class: &str) -> Command {
+        self.command_on(pinned::BOTH_CORES, class)
+    }
+
     fn command_on(&self, cores: &str, class: &str) -> Command {
         let mut command = pinned::command(cores, self.executable());
         let (Self::Milena { variables, .. } | Self::Kafka { variables, .. }) = self;
@@ -163,9 +168,9 @@ impl Broker {
     }
 
     /// Starts a cluster on both cores. Each node has a second listener, which has TLS.
-    pub(crate) fn start_on_both_cores(program: &Program, dir: &Path, count: usize) -> Outcome<Vec<Self>> {
+    pub(crate) fn start_on_both_cores(program: &Program, dir: &Path, count: usize, more: &str) -> Outcome<Vec<Self>> {
         let ports: Vec<_> = free_ports(count).into_iter().map(|it| Ports { tls: Some(free_port()), ..it }).collect();
-        Self::start_nodes(program, dir, &ports, pinned::BOTH_CORES, |_| Ok(String::new()))
+        Self::start_nodes(program, dir, &ports, pinned::BOTH_CORES, |_| Ok(more.to_owned()))
     }
 
     /// Starts a node of Milena with one role and the default settings, on both cores. It does not wait for it.
@@ -360,6 +365,7 @@ fn format(program: &Program, properties: &Path, ports: &[Ports]) -> Outcome<Dura
     let mut command = program.command("kafka.tools.StorageTool");
     command.args(["format", "-t", &cluster_id(ports[0].plain), "-c"]).arg(properties);
     command.args((ports.len() == 1).then_some("--standalone"));
+    command.current_dir(properties.parent().ok_or("the properties have no directory")?);
     let started = Instant::now();
     let output = command.output()?;
     if output.status.success() {

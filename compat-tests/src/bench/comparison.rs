@@ -8,11 +8,11 @@ use super::{
     brokers::Broker,
     cluster::search,
     growth::Growth,
-    machine, measure,
+    machine, measure, pauses,
     report::{Contender, Metric},
     runs::Runs,
     slow_disk::SlowDisk,
-    steady::{Clients, Library, Load, Step, TLS},
+    steady::{Clients, Library, Load, TLS},
     syncs::{self, EACH_RECORD},
     warm_up::{self, Cost},
 };
@@ -21,6 +21,11 @@ use crate::{Outcome, bench::shell::say};
 const NODES: usize = 3;
 const LOW_RATE: u32 = 1_000;
 const READING_SECONDS: f64 = 60.0;
+/// One pause decides the p99.9 of a single minute, so the main reading is longer.
+const MAIN_READING_SECONDS: f64 = 300.0;
+/// Retention frees memory for the rest of a longer reading.
+const PRIMED_SECONDS_MAX: f64 = 120.0;
+const RETENTION: &str = "log.retention.ms=60000\nlog.retention.check.interval.ms=30000\n";
 const WARM_UP_READING_SECONDS: f64 = 10.0;
 const WARM_UP_LIMIT: Duration = Duration::from_mins(8);
 /// How long the clients' JVMs warm up before Milena is measured.
@@ -32,7 +37,7 @@ const SEARCH_STEP_SECONDS: f64 = 4.0;
 
 /// Makes `SteadyLoad` name no partition for a record. The producer then uses its default partitioner.
 const STICKY: &str = "partitioner.ignore.keys=true";
-/// At the full rate, each partition rolls once or twice in a reading.
+/// At the full rate, each partition rolls once or twice in a minute.
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "2097152");
 const PLAIN: Load = Load {
     id: "W90",
@@ -61,12 +66,19 @@ const READINGS: [(&str, usize, u32); 5] = [
 pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     let Growth { runs, contender, program, rounds } = growth;
     let (disk, dir) = (SlowDisk::new(&runs.dir)?, runs.dir.join(format!("{contender:?}")));
-    let nodes = Broker::start_on_both_cores(&disk.under(program), &dir, NODES)?;
+    let nodes = Broker::start_on_both_cores(&disk.under(program), &dir, NODES, RETENTION)?;
     let mut clients = LOADS.iter().map(|load| Clients::start(runs, &nodes, load)).collect::<Outcome<Vec<_>>>()?;
     warm_up(runs, *contender, &nodes, &mut clients)?;
 
     for (workload, load, rate) in (0..*rounds).flat_map(|_| READINGS) {
-        disk.read(runs, *contender, workload, |runs| step(runs, &mut clients[load], rate, READING_SECONDS))?;
+        let seconds = if workload == PLAIN.id { MAIN_READING_SECONDS } else { READING_SECONDS };
+        prepare(runs, rate, seconds)?;
+        let (read, pause) =
+            pauses::longest_during(|| disk.read(runs, *contender, workload, |_| clients[load].step(rate, seconds)));
+        read?;
+        let metric = Metric { workload, name: "longest pause of the machine", unit: "ms" };
+        runs.report.add(*contender, None, metric, pause.as_secs_f64() * 1e3);
+
         let resident = nodes.iter().map(|node| Ok(measure::footprint_of(node.pid())?.resident_megabytes));
         let metric = Metric { workload, name: "memory of all brokers", unit: "MB resident" };
         runs.report.add(*contender, None, metric, resident.sum::<Outcome<f64>>()?);
@@ -105,20 +117,21 @@ fn warm_up(runs: &mut Runs, contender: Contender, nodes: &[Broker], clients: &mu
     Ok(())
 }
 
-/// Writes back the dirty pages of the last step, and runs the next one.
-fn step(runs: &Runs, clients: &mut Clients, rate: u32, seconds: f64) -> Outcome<Step> {
+/// Writes back the dirty pages of the last step, and primes the memory for the next one.
+fn prepare(runs: &Runs, rate: u32, seconds: f64) -> Outcome {
     if !runs.quick {
-        let bytes = f64::from(rate) * seconds * (PLAIN.record_bytes * (NODES + 1)) as f64;
+        let bytes = f64::from(rate) * seconds.min(PRIMED_SECONDS_MAX) * (PLAIN.record_bytes * (NODES + 1)) as f64;
         machine::write_back(&runs.dir)?;
         machine::prime_memory(&runs.dir, bytes as u64)?;
     }
-    clients.step(rate, seconds)
+    Ok(())
 }
 
 /// A rate fails only if it fails twice.
 fn highest_rate(runs: &Runs, clients: &mut Clients) -> Outcome<u32> {
     let mut holds = |rate| -> Outcome<bool> {
-        let step = step(runs, clients, rate, SEARCH_STEP_SECONDS)?;
+        prepare(runs, rate, SEARCH_STEP_SECONDS)?;
+        let step = clients.step(rate, SEARCH_STEP_SECONDS)?;
         let (brokers, clients) = (step.brokers.percent_of_a_core(), step.clients.percent_of_a_core());
         say(&format!(
             "{rate} a second: p99 {:.1} ms, brokers {brokers:.0} %, clients {clients:.0} % of a core",

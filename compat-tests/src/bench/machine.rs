@@ -99,7 +99,7 @@ pub(crate) fn write_back(dir: &Path) -> Outcome {
 }
 
 /// What a reader must know beside the figures.
-pub(crate) fn conditions(milena: &Path, java: Option<&Path>) -> Map<String, Value> {
+pub(crate) fn conditions(dir: &Path, milena: &Path, java: Option<&Path>) -> Map<String, Value> {
     let first_line = |path: &str| fs::read_to_string(path).unwrap_or_default().lines().next().unwrap_or("").to_owned();
     let in_file = |path: &str, key: &str| {
         let text = fs::read_to_string(path).unwrap_or_default();
@@ -120,6 +120,7 @@ pub(crate) fn conditions(milena: &Path, java: Option<&Path>) -> Map<String, Valu
     add("cores", json!(fs::read_to_string("/proc/cpuinfo").unwrap_or_default().matches("processor\t").count()));
     add("memory", json!(in_file("/proc/meminfo", "MemTotal")));
     add("kernel", json!(first_line("/proc/sys/kernel/osrelease")));
+    add("file_system", json!(file_system(dir)));
     add("load_average", json!(first_line("/proc/loadavg")));
     add("java", json!(java_version.and_then(|version| version.lines().next().map(str::to_owned))));
     add("open_files_max", json!(run("sh", &["-c", "ulimit -Hn"])));
@@ -127,6 +128,20 @@ pub(crate) fn conditions(milena: &Path, java: Option<&Path>) -> Map<String, Valu
     add("somaxconn", json!(first_line("/proc/sys/net/core/somaxconn")));
     add("tcp_wmem", json!(first_line("/proc/sys/net/ipv4/tcp_wmem")));
     conditions
+}
+
+/// The type of the file system that holds `dir`. For ext4 it also says whether there is a journal, which makes syncs dearer.
+fn file_system(dir: &Path) -> Option<String> {
+    let mount = output_of(Command::new("findmnt").args(["-n", "-o", "FSTYPE,MAJ:MIN", "-T"]).arg(dir))?;
+    let (kind, number) = mount.lines().last()?.split_once(' ')?;
+    if kind != "ext4" {
+        return Some(kind.to_owned());
+    }
+
+    let device = fs::canonicalize(format!("/sys/dev/block/{}", number.trim())).ok()?;
+    let journal_task =
+        fs::read_to_string(Path::new("/sys/fs/ext4").join(device.file_name()?).join("journal_task")).ok()?;
+    Some(if journal_task.trim() == "<none>" { "ext4 without a journal" } else { "ext4 with a journal" }.to_owned())
 }
 
 /// Says how loaded the machine is, once, where its figures would be noise.

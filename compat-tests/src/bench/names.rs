@@ -51,6 +51,8 @@ pub(super) const WORKLOADS: &[(&str, &str)] = &[
     ("cluster", "W90"),
     ("synced-partitions", "W91"),
     ("busy-disk", "W92"),
+    ("slow-log-dir", "W93"),
+    ("perf-tools", "W94"),
     ("tls", "W-TLS"),
 ];
 

@@ -10,6 +10,7 @@ use super::{
     cluster, floor,
     growth::{self, Growth},
     machine::{self, Calibration},
+    perf_tools,
     report::Contender,
     runs::{Runs, Turn},
     section,
@@ -66,7 +67,8 @@ impl Session<'_> {
                     .iter()
                     .try_for_each(|&(contender, program)| run(&mut Growth { runs, contender, program, rounds }))
             })
-        })
+        })?;
+        self.apart(perf_tools::ID, perf_tools::TITLE, perf_tools::run)
     }
 
     fn attempt(&mut self, name: &str, part: impl FnOnce(&mut Self) -> Outcome) -> Outcome {

@@ -113,6 +113,7 @@ pub(super) fn warmed_by(workload: &str) -> &str {
         "W42" | "W46" => "W40",
         "W24/W8" => "W8",
         "W92/half" | "W92/full" => "W92",
+        "W93/leader" | "W93/follower" => "W93",
         _ => workload.trim_end_matches("/slow").trim_end_matches("/low").trim_end_matches("/highest"),
     }
 }

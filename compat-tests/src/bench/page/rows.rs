@@ -22,6 +22,7 @@ const P50: (&str, &str) = ("producer to consumer p50", "ms");
 const P99: (&str, &str) = ("producer to consumer p99", "ms");
 const P999: (&str, &str) = ("producer to consumer p99.9", "ms");
 const MAXIMUM: (&str, &str) = ("producer to consumer maximum", "ms");
+const PAUSE: (&str, &str) = ("longest pause of the machine", "ms");
 const BARE_SYNC: (&str, &str) = ("the longest bare fdatasync", "ms");
 const METADATA: (&str, &str) = ("the longest metadata change", "ms");
 const RATE: (&str, &str) = ("highest rate", "per second");
@@ -77,6 +78,10 @@ pub(super) const MAIN_ROWS: &[Row] = &[
     row("W90", P99, ""),
     row("W90", P999, ""),
     row("W90", MAXIMUM, ""),
+    row("W90", PAUSE, ""),
+    row("W94", CORE, "the same rate from Kafka's performance tools"),
+    row("W93/leader", P99, "beside a slow log dir of the leader"),
+    row("W93/follower", P99, "beside a slow log dir of a follower"),
     row("W90/tls", CORE, "with TLS"),
     row("W90/highest", RATE, "records with a p99 below 100 ms"),
     row("W90/tls/highest", RATE, "the same with TLS"),
@@ -84,6 +89,7 @@ pub(super) const MAIN_ROWS: &[Row] = &[
     row("W90/synced", CORE, "5,000 records/s, `flush.messages=1`"),
     row("W90/synced", P99, ""),
     row("W90/synced", P999, ""),
+    row("W94/synced", CORE, "from Kafka's performance tools"),
     heading("One node"),
     row("W1", GIGABYTE, "large batches, one partition"),
     row("W6", GIGABYTE, "from the page cache"),
