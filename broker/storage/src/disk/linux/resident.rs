@@ -11,10 +11,11 @@
 //! | overlayfs | `preadv2`, `fstatfs`, `mmap`, `mincore`, `munmap`, `pread` | 2 µs |
 //! | any | a `pread` on another thread | 3.5 µs and more |
 //!
-//! Only `mincore` tells where bytes come from: `preadv2` starts to read ahead, and succeeds if a fast device answers at once.
+//! `preadv2` does not tell where bytes come from: it starts to read ahead, and succeeds if a fast device answers at once.
+//! `cachestat` (Linux 6.5) and `mincore` start no read. `cachestat` comes first, because a mapping locks the memory map of the process.
 
 use std::io;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsRawFd as _, BorrowedFd, OwnedFd};
 use std::sync::LazyLock;
 
 use memmap2::MmapOptions;
@@ -29,12 +30,17 @@ const XFS_MAGIC: rustix::fs::FsWord = 0x5846_5342;
 const BTRFS_MAGIC: rustix::fs::FsWord = 0x9123_683E;
 const F2FS_MAGIC: rustix::fs::FsWord = 0xF2F5_2010;
 
+/// The `libc` crate lacks this number for most architectures.
+const SYS_CACHESTAT: libc::c_long = 451;
+
 /// How a file system tells what the page cache holds of a file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PageCache {
     /// It has no device.
     HoldsAll,
-    /// `mincore` tells it.
+    /// `cachestat` tells whether it holds a whole range. `mincore` finds the missing page, and answers if that call is refused.
+    Counted,
+    /// Only `mincore` tells it. On overlayfs, `cachestat` does not see the pages of the underlying file.
     Mapped,
     /// Nothing counts as cached. On NFS, for example, even a read from the page cache may wait.
     Unknown,
@@ -44,16 +50,21 @@ impl PageCache {
     pub(crate) fn of(descriptor: BorrowedFd<'_>) -> PageCache {
         match rustix::fs::fstatfs(descriptor).map(|file_system| file_system.f_type) {
             Ok(TMPFS_MAGIC) => PageCache::HoldsAll,
-            Ok(OVERLAYFS_MAGIC | EXT4_MAGIC | XFS_MAGIC | BTRFS_MAGIC | F2FS_MAGIC) => PageCache::Mapped,
+            Ok(EXT4_MAGIC | XFS_MAGIC | BTRFS_MAGIC | F2FS_MAGIC) => PageCache::Counted,
+            Ok(OVERLAYFS_MAGIC) => PageCache::Mapped,
             _ => PageCache::Unknown,
         }
     }
 
     /// Where the first page of the range begins that is not in memory. Starts no read. In doubt, nothing is in memory.
+    ///
+    /// A page that the kernel is still reading may count as in memory. If a read of this process caused that, `LogFile` has
+    /// noted the page as unverified before. So a caller must know that the bytes are verified, or use [`read_resident`].
     pub(crate) fn first_missing(self, descriptor: BorrowedFd<'_>, position: u64, len: usize) -> Option<u64> {
         match self {
             PageCache::HoldsAll => None,
-            PageCache::Mapped => first_missing_of_mapping(descriptor, position, len),
+            PageCache::Counted if has_all_pages(descriptor, position, len) => None,
+            PageCache::Counted | PageCache::Mapped => first_missing_of_mapping(descriptor, position, len),
             PageCache::Unknown => Some(position),
         }
     }
@@ -63,7 +74,11 @@ impl PageCache {
 /// there.
 pub fn read_resident(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u64) -> usize {
     let len = buffer.len();
-    let is_in_memory = || PageCache::of(descriptor).first_missing(descriptor, position, len).is_none();
+    let is_in_memory = || match PageCache::of(descriptor) {
+        // `pread` would wait for a page that is still being read, and only `mincore` reports that one as missing.
+        PageCache::Counted => first_missing_of_mapping(descriptor, position, len).is_none(),
+        other => other.first_missing(descriptor, position, len).is_none(),
+    };
     match read_without_waiting(descriptor, buffer, position) {
         Err(error) if is_refusal(error) && is_in_memory() => pread(descriptor, buffer, position).unwrap_or(0),
         answer => answer.unwrap_or(0),
@@ -93,10 +108,28 @@ fn read_without_waiting(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position:
     preadv2(descriptor, &mut [io::IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT)
 }
 
+/// Whether `cachestat` finds all pages of the range. False if the kernel lacks the call, or refuses it for this process or file.
+#[expect(unsafe_code, reason = "rustix lacks this call")]
+fn has_all_pages(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> bool {
+    let page = page_bytes();
+    let (offset, length) = from_page_start(position, len, page);
+    // `struct cachestat_range`, and `struct cachestat`, whose first field counts the cached pages.
+    let (range, mut counts) = ([offset, length as u64], [0_u64; 5]);
+    // SAFETY: the descriptor is open, and the two arrays have the layouts of the structures that the call reads and writes.
+    let answer =
+        unsafe { libc::syscall(SYS_CACHESTAT, descriptor.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0) };
+    answer == 0 && counts[0] == length.div_ceil(page) as u64
+}
+
+#[expect(unsafe_code, reason = "the standard library does not tell the page size")]
+fn page_bytes() -> usize {
+    // SAFETY: it reads a constant of this process.
+    usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096)
+}
+
 #[expect(unsafe_code, reason = "a mapping is the only thing that mincore can be asked about")]
 fn first_missing_of_mapping(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> Option<u64> {
-    // SAFETY: it reads a constant of this process.
-    let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096);
+    let page = page_bytes();
     let (offset, length) = from_page_start(position, len, page);
     let Ok(mapping) = MmapOptions::new().offset(offset).len(length).map_raw_read_only(&descriptor) else {
         return Some(offset);
@@ -161,6 +194,62 @@ mod tests {
             Err(error) => assert!(is_refusal(error), "{error}"),
             // Also where nothing was mapped: the call begins to read ahead, and a fast device may have answered by then.
             read => assert_eq!(read, Ok(1)),
+        }
+    }
+
+    /// Runs `ask` on a thread on which a system call fails. `None` if the system has no seccomp filters, as under an emulator.
+    #[expect(unsafe_code, reason = "rustix cannot install a filter")]
+    fn refusing<T: Send>(call: libc::c_long, error: Errno, ask: impl FnOnce() -> T + Send) -> Option<T> {
+        let step = |code: u32, k: u32, jf: u8| libc::sock_filter { code: code as u16, jt: 0, jf, k };
+        let mut steps = [
+            step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
+            step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, call as u32, 1),
+            step(libc::BPF_RET, libc::SECCOMP_RET_ERRNO | error.raw_os_error() as u32, 0),
+            step(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0),
+        ];
+        let filtered = move || {
+            let program = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
+            // SAFETY: the kernel copies the program, and both calls affect only this thread.
+            let is_installed = unsafe {
+                libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1_usize, 0_usize, 0_usize, 0_usize) == 0
+                    && libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER as usize, &raw const program) == 0
+            };
+            is_installed.then(ask)
+        };
+        std::thread::scope(|scope| scope.spawn(filtered).join().unwrap())
+    }
+
+    /// Each read behind the log end mapped and unmapped its range, under a lock that all threads share.
+    #[test]
+    fn a_cached_range_needs_no_mapping_where_the_kernel_has_cachestat() {
+        let file = on_disk();
+        let (descriptor, page_cache) = (file.as_fd(), PageCache::of(file.as_fd()));
+        if !has_all_pages(descriptor, 0, 1) {
+            return eprintln!("skipped: cachestat does not work on this kernel or file system");
+        }
+        for (position, len) in [(0, LEN), (4_095, 2), (4_096, 4_096), (LEN as u64 - 1, 1)] {
+            let missing =
+                refusing(libc::SYS_mincore, Errno::PERM, || page_cache.first_missing(descriptor, position, len));
+            assert_eq!(missing.flatten(), None, "{len} bytes at {position}");
+        }
+    }
+
+    #[test]
+    fn the_first_missing_page_is_the_same_with_and_without_cachestat() {
+        // Nothing reads the hole in the middle, so it has no pages.
+        let (file, page) = (tempfile::tempfile().unwrap(), page_bytes());
+        let (hole, rest) = (2 * page as u64, 1 << 30);
+        for position in [0, rest] {
+            std::os::unix::fs::FileExt::write_all_at(&file, &vec![7; 2 * page], position).unwrap();
+        }
+        let ranges = [(1, 2 * page - 1), (1, 2 * page), (hole + 1, 1), (rest - 1, 2), (rest, 2 * page)];
+        let expected = [None, Some(hole), Some(hole), Some(rest - page as u64), None];
+
+        let ask = || ranges.map(|(position, len)| PageCache::Counted.first_missing(file.as_fd(), position, len));
+        assert_eq!(ask(), expected);
+        for error in [Errno::NOSYS, Errno::PERM, Errno::OPNOTSUPP] {
+            let found = refusing(SYS_CACHESTAT, error, ask);
+            assert!(found.is_none_or(|found| found == expected), "{error}: {found:?}");
         }
     }
 
