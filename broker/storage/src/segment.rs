@@ -16,6 +16,7 @@ mod warmth;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
@@ -68,11 +69,13 @@ pub(crate) struct SegmentSizes {
 pub(crate) struct Place {
     pub(crate) bounded: BoundedDisk,
     dir: RwLock<Arc<Path>>,
+    /// Counts the segments that have gained a `.txnindex`. A repair can add one to a closed segment.
+    pub(crate) new_transaction_indexes: AtomicU64,
 }
 
 impl Place {
     pub(crate) fn new(bounded: BoundedDisk, dir: &Path) -> Place {
-        Place { bounded, dir: RwLock::new(Arc::from(dir)) }
+        Place { bounded, dir: RwLock::new(Arc::from(dir)), new_transaction_indexes: AtomicU64::new(0) }
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
@@ -386,6 +389,9 @@ impl Segment {
 
     pub(crate) fn set_transaction_index(&self, exists: bool) {
         let mut state = self.state.lock();
+        if exists && !state.has_transaction_index {
+            self.place.new_transaction_indexes.fetch_add(1, Ordering::SeqCst);
+        }
         state.has_transaction_index = exists;
         state.transaction_index_version += 1;
         drop(state);
@@ -394,6 +400,12 @@ impl Segment {
 
     pub(crate) fn has_transaction_index(&self) -> bool {
         self.state.lock().has_transaction_index
+    }
+
+    /// Blocks every visit to this segment until the result is dropped.
+    #[cfg(test)]
+    pub(crate) fn block_visits(&self) -> impl Sized {
+        self.state.lock()
     }
 
     /// Cut everything from the batch that holds `offset` on. Index entries are cut accordingly, on disk, too.

@@ -4,6 +4,7 @@
 //! stay readable while it is held, also when retention renames them. Source: `LocalLog.read`, `LogSegment.read`.
 
 mod check;
+mod summary;
 mod timestamps;
 mod upload;
 
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use milena_protocol::file_range::FileRange;
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{LeaderEpoch, Offset, Timestamp};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::error::{CorruptFile, OffsetOutOfRange, ReadError};
 use crate::leader_epochs::{EpochEndOffset, LeaderEpochs};
@@ -24,6 +25,7 @@ use crate::segment::{LOG, Segment, WIDE_GAP};
 use crate::transaction_index::AbortedTransaction;
 
 pub use check::RangeCheck;
+use summary::Summary;
 pub use timestamps::{TimestampOffset, first_record_in};
 pub use upload::ClosedSegment;
 
@@ -85,6 +87,8 @@ pub struct LogReader {
     view: RwLock<View>,
     /// Grows by one when a truncation begins, and by one when it ends.
     cuts: AtomicU64,
+    /// The summary that the last search across segments used.
+    summary: Mutex<Option<Arc<Summary>>>,
 }
 
 /// Where a log begins and ends at one moment: all that a reader at its end needs.
@@ -108,7 +112,7 @@ pub struct Cuts(u64);
 
 impl LogReader {
     pub(crate) fn new(view: View) -> LogReader {
-        LogReader { view: RwLock::new(view), cuts: AtomicU64::new(0) }
+        LogReader { view: RwLock::new(view), cuts: AtomicU64::new(0), summary: Mutex::new(None) }
     }
 
     /// Call it before a truncation changes a file, and again when its view is published.
@@ -288,11 +292,10 @@ impl LogReader {
             let Some(RangeCheck { segment, to, end_offset, .. }) = &plan.check else { return Ok((plan, Vec::new())) };
 
             // A consumer with a backlog would otherwise get all later transactions with every answer.
-            let mut later = view.segments.iter().skip(view.segment_of(start));
-            let is_worth_a_search = *to < segment.size() && later.any(|segment| segment.has_transaction_index());
+            let mut later = self.segments_with_aborts(view, start).peekable();
+            let is_worth_a_search = *to < segment.size() && later.peek().is_some();
             let later_offset = if is_worth_a_search { segment.indexed_offset_from(*to)? } else { None };
-            let aborted =
-                view.aborted_transactions(start, later_offset.map_or(*end_offset, |it| it.min(*end_offset)))?;
+            let aborted = aborted_in(later, start, later_offset.map_or(*end_offset, |it| it.min(*end_offset)))?;
             Ok((plan, aborted))
         })
     }
@@ -346,7 +349,7 @@ impl LogReader {
         start: Offset,
         upper_bound_exclusive: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        self.on_view(|view| view.aborted_transactions(start, upper_bound_exclusive))
+        self.on_view(|view| aborted_in(self.segments_with_aborts(view, start), start, upper_bound_exclusive))
     }
 
     /// The largest epoch not above `leader_epoch` and where it ends; `None` for an epoch this log has not heard of yet.
@@ -502,13 +505,7 @@ impl View {
         start: Offset,
         upper_bound_exclusive: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let mut found = Vec::new();
-        for segment in self.segments.iter().skip(self.segment_of(start)) {
-            if segment.collect_aborted(start, upper_bound_exclusive, &mut found)? {
-                break;
-            }
-        }
-        Ok(found)
+        aborted_in(self.segments.iter().skip(self.segment_of(start)), start, upper_bound_exclusive)
     }
 
     /// The header of the first batch that ends at `offset` or later.
@@ -575,4 +572,19 @@ impl View {
             _ => Ok(limit),
         }
     }
+}
+
+/// The aborted transactions in these segments that concern `start..upper_bound_exclusive`.
+fn aborted_in<'a>(
+    segments: impl Iterator<Item = &'a Arc<Segment>>,
+    start: Offset,
+    upper_bound_exclusive: Offset,
+) -> Result<Vec<AbortedTransaction>, ReadError> {
+    let mut found = Vec::new();
+    for segment in segments {
+        if segment.collect_aborted(start, upper_bound_exclusive, &mut found)? {
+            break;
+        }
+    }
+    Ok(found)
 }

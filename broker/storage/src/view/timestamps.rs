@@ -48,7 +48,7 @@ impl LogReader {
         upper_bound_exclusive: Offset,
     ) -> Result<Option<TimestampOffset>, ReadError> {
         let view = self.view();
-        for (index, segment) in view.segments.iter().enumerate().skip(view.segment_of(view.log_start_offset)) {
+        for (index, segment) in view.segments.iter().enumerate().skip(self.first_segment_reaching(&view, timestamp)?) {
             let is_active = index + 1 == view.segments.len();
             let largest = segment.largest_timestamp()?;
             if !is_active && largest.is_none_or(|(largest, _)| largest < timestamp) {
