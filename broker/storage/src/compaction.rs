@@ -147,6 +147,11 @@ impl Cleanable {
         &self.config
     }
 
+    /// How often the log had been truncated, repaired or moved to another log dir.
+    pub fn truncations(&self) -> u64 {
+        self.truncations
+    }
+
     /// Where a segment ends, exclusive.
     fn end_of(&self, segment: &Segment) -> Offset {
         let next = self.segments.partition_point(|other| other.base_offset() <= segment.base_offset());

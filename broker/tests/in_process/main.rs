@@ -7,6 +7,7 @@
 mod adoption;
 mod authorization;
 mod broker_configs;
+mod cleaner;
 #[expect(dead_code, reason = "each test program uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;

@@ -1,4 +1,5 @@
-//! Log compaction: threads of their own, each of which looks for the dirtiest log and cleans it, or waits `log.cleaner.backoff.ms`.
+//! Log compaction, on threads of its own. In each pass a thread rates all logs, compacts the dirtiest ones for a few seconds, applies
+//! retention and writes the checkpoints. After a pass without progress it waits `log.cleaner.backoff.ms`.
 //!
 //! A log is cleaned by one thread at a time. Its append lock is held only while a cleaned segment takes the place of the old ones. What cannot be decoded makes a
 //! log uncleanable until the next start, which is said once; a full disk is tried again, a broken one takes the log dir offline. Every `log.cleaner.*` key that is
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use milena_config::BrokerSettings;
 use milena_integrity::Integrity;
+use milena_protocol::Offset;
 use milena_storage::compaction::{Cleanable, Cleaner, CleaningError, CleaningStats, Dirtiness, KeyMapLimits};
 use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::{ReadError, Replacement, StorageError};
@@ -30,6 +32,10 @@ use crate::replica::rewriting::Turn;
 use throttle::Throttle;
 
 const TARGET: &str = "kafka.log.LogCleaner";
+/// A pass begins no further compaction after this time, so that the order of its logs stays current.
+const PASS_TIME: Duration = Duration::from_secs(5);
+/// How often to check whether a log dir hangs.
+const HANG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings that the threads are started with.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -66,10 +72,12 @@ pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>)
     loop {
         changes.mark_unchanged();
         let config = CleanerConfig::of(&node.settings());
-        let threads = Threads::start(&node, &logs, config);
+        let mut threads = Threads::start(&node, &logs, config);
+        let may_need_spares = !threads.running.is_empty() && node.replicas.directories().len() > 1;
         let is_stopped = loop {
             tokio::select! {
                 never = threads.shared.run_without_thread(), if env::has_one_thread() && config.threads > 0 => match never {},
+                () = tokio::time::sleep(HANG_CHECK_INTERVAL), if may_need_spares => threads.start_spares(),
                 _ = stop.wait_for(|stop| *stop) => break true,
                 changed = changes.changed() => match changed {
                     Ok(()) if CleanerConfig::of(&node.settings()) == config => {}
@@ -88,6 +96,8 @@ pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>)
 struct Threads {
     shared: Arc<Shared>,
     running: Vec<JoinHandle<()>>,
+    /// By log dir: see [`Threads::start_spares`].
+    spares: BTreeMap<usize, JoinHandle<()>>,
 }
 
 /// What the threads of one configuration share.
@@ -113,14 +123,21 @@ impl Threads {
             sleeping: Mutex::new(()),
             wake: Condvar::new(),
         });
-        let start = |id: usize| {
-            let shared = Arc::clone(&shared);
-            let name = format!("kafka-log-cleaner-thread-{id}");
-            let started = std::thread::Builder::new().name(name).spawn(move || shared.run(id));
-            started.inspect_err(|error| tracing::error!(target: TARGET, "cannot start a cleaner thread: {error}")).ok()
-        };
-        let running = (0..config.threads).filter(|_| !env::has_one_thread()).filter_map(start).collect();
-        Self { shared, running }
+        let ids = (0..config.threads).filter(|_| !env::has_one_thread());
+        let running = ids.filter_map(|id| shared.spawn(id, |_| true)).collect();
+        Self { shared, running, spares: BTreeMap::new() }
+    }
+
+    /// Runs one more thread for as long as a log dir hangs. The other threads may have blocked there before the hang was detected.
+    fn start_spares(&mut self) {
+        self.spares.retain(|_, thread| !thread.is_finished());
+        for log_dir in 0..self.shared.node.replicas.directories().len() {
+            if self.shared.hangs(log_dir) && !self.spares.contains_key(&log_dir) {
+                let id = self.shared.config.threads + log_dir;
+                let thread = self.shared.spawn(id, move |shared| shared.hangs(log_dir));
+                self.spares.extend(thread.map(|thread| (log_dir, thread)));
+            }
+        }
     }
 
     /// Ends what is being cleaned, and waits for it.
@@ -128,7 +145,7 @@ impl Threads {
         self.shared.stopping.store(true, Ordering::Release);
         drop(self.shared.sleeping.lock());
         self.shared.wake.notify_all();
-        for thread in self.running {
+        for thread in self.running.into_iter().chain(self.spares.into_values()) {
             // A panic there has been printed by its own thread.
             let _ = thread.join();
         }
@@ -150,10 +167,13 @@ struct Logs {
     without_room: Mutex<BTreeSet<Key>>,
 }
 
-/// A log that a thread has taken for itself.
-struct Taken<'a> {
-    _turn: Turn<'a>,
+/// A log that was due when a pass rated it. It holds no segments, so that retention can free their files meanwhile.
+struct Candidate {
     partition: Arc<Partition>,
+    log_dir: usize,
+    /// See [`Cleanable::truncations`].
+    truncations: u64,
+    dirtiness: Dirtiness,
 }
 
 /// How the cleaning of a log ended.
@@ -164,12 +184,24 @@ enum Outcome {
 }
 
 impl Shared {
-    fn run(&self, id: usize) {
+    /// Starts a thread that runs passes while `is_needed` holds.
+    fn spawn(
+        self: &Arc<Self>,
+        id: usize,
+        is_needed: impl Fn(&Self) -> bool + Send + 'static,
+    ) -> Option<JoinHandle<()>> {
+        let shared = Arc::clone(self);
+        let name = format!("kafka-log-cleaner-thread-{id}");
+        let started = std::thread::Builder::new().name(name).spawn(move || shared.run(id, is_needed));
+        started.inspect_err(|error| tracing::error!(target: TARGET, "cannot start a cleaner thread: {error}")).ok()
+    }
+
+    fn run(&self, id: usize, is_needed: impl Fn(&Self) -> bool) {
         milena_system::lower_priority_of_thread();
         let _alive = self.node.log_cleaner_metrics.thread_guard();
         let mut cleaner = self.cleaner();
-        while !self.is_stopping() {
-            if !self.step(id, &mut cleaner) {
+        while !self.is_stopping() && is_needed(self) {
+            if !self.pass(id, &mut cleaner) {
                 let mut sleeping = self.sleeping.lock();
                 if !self.is_stopping() {
                     self.wake.wait_for(&mut sleeping, self.config.backoff);
@@ -183,7 +215,7 @@ impl Shared {
         let mut cleaner = self.cleaner();
         loop {
             tokio::time::sleep(self.config.backoff).await;
-            while self.step(0, &mut cleaner) {}
+            while self.pass(0, &mut cleaner) {}
         }
     }
 
@@ -191,40 +223,135 @@ impl Shared {
         Cleaner::new(self.config.key_map, self.config.read_bytes, [rand::random(), rand::random()])
     }
 
-    /// Returns whether a log was cleaned.
-    fn step(&self, id: usize, cleaner: &mut Cleaner) -> bool {
-        let has_cleaned = self.clean_filthiest(id, cleaner);
+    /// Returns whether the compaction of a log made progress.
+    fn pass(&self, id: usize, cleaner: &mut Cleaner) -> bool {
+        let has_progressed = self.clean_in_order(id, cleaner, &self.candidates());
         self.retain_compacted();
         self.write_checkpoints();
-        has_cleaned
+        has_progressed
     }
 
-    fn take(&self, partition: &Arc<Partition>) -> Option<Taken<'_>> {
+    /// The log belongs to this thread until the result is dropped.
+    fn take(&self, partition: &Partition) -> Option<Turn<'_>> {
         let turn = self.node.replicas.host().rewriting.take(key(partition))?;
-        self.may_clean(partition).then(|| Taken { _turn: turn, partition: Arc::clone(partition) })
+        self.may_clean(partition).then_some(turn)
     }
 
-    /// A log stays as it is while it is corrupt, and while it is copied or compared.
+    /// A log stays as it is while it is offline or corrupt, while its log dir hangs, and while it is copied or compared.
     fn may_clean(&self, partition: &Partition) -> bool {
         let host = self.node.replicas.host();
-        host.integrity.of(key(partition), Integrity::may_compact) && !host.holds.has(key(partition), host.monotonic())
+        let is_usable = !partition.is_retired() && !partition.is_offline() && !partition.progress().hangs();
+        is_usable
+            && host.integrity.of(key(partition), Integrity::may_compact)
+            && !host.holds.has(key(partition), host.monotonic())
+    }
+
+    fn hangs(&self, log_dir: usize) -> bool {
+        self.node.replicas.directories().get(log_dir).health.progress.hangs()
     }
 
     fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Answers whether a log was cleaned.
-    fn clean_filthiest(&self, id: usize, cleaner: &mut Cleaner) -> bool {
-        let Some((taken, log, dirtiness)) = self.filthiest() else { return false };
-        let partition = &taken.partition;
+    /// Rates all compacted logs, and returns those that are due, the dirtiest first.
+    fn candidates(&self) -> Vec<Candidate> {
+        let mut candidates = Vec::new();
+        let (mut dirtiest, mut overdue_ms) = (0.0_f64, 0);
+        for partition in self.node.replicas.all().into_iter().filter(|partition| partition.reader().is_compacted()) {
+            let Some(_turn) = self.take(&partition) else { continue };
+            let Some((log, log_dir, dirtiness)) = self.rate(&partition, Offset::MAX) else { continue };
+            dirtiest = dirtiest.max(dirtiness.cleanable_ratio());
+            overdue_ms = overdue_ms.max(dirtiness.overdue_ms);
+            if !dirtiness.is_due(log.config()) {
+                continue;
+            }
+
+            if partition.reader().first_dirty_offset().is_none() {
+                // The next checkpoint then lists the log, so a startup accepts its holes under any later policy.
+                partition.with_log_in_background(|now| now.cleaned_up_to(&log, dirtiness.first_dirty_offset));
+            }
+            candidates.push(Candidate { partition, log_dir, truncations: log.truncations(), dirtiness });
+        }
+        self.node.log_cleaner_metrics.looked(self.node.now(), dirtiest, overdue_ms);
+        candidates.sort_by(|one, other| other.dirtiness.cleanable_ratio().total_cmp(&one.dirtiness.cleanable_ratio()));
+        candidates
+    }
+
+    /// Returns the log as it is now, its log dir, and what there is to clean below `end`. `None` if it cannot be compacted.
+    fn rate(&self, partition: &Partition, end: Offset) -> Option<(Cleanable, usize, Dirtiness)> {
+        if self.logs.uncleanable.lock().contains_key(&key(partition)) {
+            return None;
+        }
+        let (mut log, log_dir) = partition.with_log_in_background(|log| (log.cleanable(), partition.log_dir()));
+        if self.node.image().features.replicas_report_compaction() {
+            log = log.cleaned_everywhere_below(partition.published().cleaned_everywhere);
+        }
+        if !log.config().cleanup_policy.compact || log.config().is_retention_paused {
+            return None;
+        }
+        match log.dirtiness(partition.last_stable_offset().min(end), self.node.now()) {
+            Ok(dirtiness) => Some((log, log_dir, dirtiness)),
+            Err(error) => {
+                self.on_failure(partition, &log, error.into());
+                None
+            }
+        }
+    }
+
+    /// Compacts the logs until the time of the pass is over or one fails. Returns whether any made progress.
+    fn clean_in_order(&self, id: usize, cleaner: &mut Cleaner, candidates: &[Candidate]) -> bool {
+        let replicas = &self.node.replicas;
+        let deadline = self.node.clock.monotonic() + PASS_TIME;
+        let mut checkpointed_dirs = BTreeSet::new();
+        let mut has_progressed = false;
+        for Candidate { partition, log_dir, truncations, dirtiness: rated } in candidates {
+            // Without progress the thread would sleep next, although logs are due.
+            if self.is_stopping() || (has_progressed && self.node.clock.monotonic() >= deadline) {
+                break;
+            }
+
+            // The checkpoints of this pass cover a log only as it was rated: not what it has gained, and not after a truncation.
+            let Some(_turn) = self.take(partition) else { continue };
+            let Some((log, _, dirtiness)) = self.rate(partition, rated.first_uncleanable_offset) else { continue };
+            if log.truncations() != *truncations || !dirtiness.is_due(log.config()) {
+                continue;
+            }
+
+            // This lists all candidates of the log dir as compacted. Their holes also lie below their recovery points then, even
+            // if an operator removes the cleaner's checkpoint. A failure is reported where it happens, and a full disk must not
+            // stop the round that makes room.
+            if !checkpointed_dirs.contains(log_dir) && replicas.directories().write_bounds(*log_dir, &replicas.all()) {
+                checkpointed_dirs.insert(*log_dir);
+            }
+
+            match self.clean_and_report(id, cleaner, partition, &log, &dirtiness) {
+                Ok(has_advanced) => has_progressed |= has_advanced,
+                Err(error) => {
+                    self.on_failure(partition, &log, error);
+                    break;
+                }
+            }
+        }
+        has_progressed
+    }
+
+    /// Returns whether the log's first dirty offset has advanced.
+    fn clean_and_report(
+        &self,
+        id: usize,
+        cleaner: &mut Cleaner,
+        partition: &Partition,
+        log: &Cleanable,
+        dirtiness: &Dirtiness,
+    ) -> Result<bool, CleaningError> {
         let started = self.node.clock.monotonic();
-        let cleaned = match self.clean(cleaner, partition, &log, &dirtiness) {
-            Err(_) if partition.with_log_in_background(|now| now.was_cut_since(&log)) => Ok(Outcome::Aborted),
-            cleaned => cleaned,
+        let cleaned = match self.clean(cleaner, partition, log, dirtiness) {
+            Err(_) if partition.with_log_in_background(|now| now.was_cut_since(log)) => Outcome::Aborted,
+            cleaned => cleaned?,
         };
         match cleaned {
-            Ok(Outcome::Cleaned(stats)) => {
+            Outcome::Cleaned(stats) => {
                 let elapsed = self.node.clock.monotonic().saturating_sub(started);
                 self.node.log_cleaner_metrics.cleaned(&stats, elapsed);
                 self.logs.without_room.lock().remove(&key(partition));
@@ -244,53 +371,10 @@ impl Shared {
                     );
                 }
                 // Without progress the same log would be chosen again at once.
-                partition.reader().first_dirty_offset() > Some(dirtiness.first_dirty_offset)
+                Ok(partition.reader().first_dirty_offset() > Some(dirtiness.first_dirty_offset))
             }
-            Ok(Outcome::Aborted) => false,
-            Err(error) => {
-                self.on_failure(partition, &log, error);
-                false
-            }
+            Outcome::Aborted => Ok(false),
         }
-    }
-
-    /// The log that needs it most, if one does; it is this thread's until the answer is dropped.
-    fn filthiest(&self) -> Option<(Taken<'_>, Cleanable, Dirtiness)> {
-        let now = self.node.now();
-        let mut chosen: Option<(Taken<'_>, Cleanable, Dirtiness)> = None;
-        let (mut dirtiest, mut overdue_ms) = (0.0_f64, 0);
-        for partition in self.node.replicas.all() {
-            if partition.is_offline()
-                || !partition.reader().is_compacted()
-                || self.logs.uncleanable.lock().contains_key(&key(&partition))
-            {
-                continue;
-            }
-            let Some(taken) = self.take(&partition) else { continue };
-            let mut log = partition.with_log_in_background(|log| log.cleanable());
-            if self.node.image().features.replicas_report_compaction() {
-                log = log.cleaned_everywhere_below(partition.published().cleaned_everywhere);
-            }
-            if !log.config().cleanup_policy.compact || log.config().is_retention_paused {
-                continue;
-            }
-            let dirtiness = match log.dirtiness(partition.last_stable_offset(), now) {
-                Ok(dirtiness) => dirtiness,
-                Err(error) => {
-                    self.on_failure(&partition, &log, error.into());
-                    continue;
-                }
-            };
-            dirtiest = dirtiest.max(dirtiness.cleanable_ratio());
-            overdue_ms = overdue_ms.max(dirtiness.overdue_ms);
-            let is_dirtier =
-                chosen.as_ref().is_none_or(|(.., other)| dirtiness.cleanable_ratio() > other.cleanable_ratio());
-            if dirtiness.is_due(log.config()) && is_dirtier {
-                chosen = Some((taken, log, dirtiness));
-            }
-        }
-        self.node.log_cleaner_metrics.looked(now, dirtiest, overdue_ms);
-        chosen
     }
 
     fn clean(
@@ -300,14 +384,6 @@ impl Shared {
         source: &Cleanable,
         dirtiness: &Dirtiness,
     ) -> Result<Outcome, CleaningError> {
-        if partition.reader().first_dirty_offset().is_none() {
-            // Whatever happens next, and whatever its policy is then: who opens this log knows that it may have holes.
-            partition.with_log_in_background(|log| log.cleaned_up_to(source, dirtiness.first_dirty_offset));
-            self.write_checkpoints();
-        }
-        // The holes of this round then lie below the recovery point, even if an operator removes the cleaner's checkpoint. A
-        // failure is reported where it happens, and a full disk must not stop the round that makes room.
-        _ = self.node.replicas.write_bounds(partition);
         let mut pace = |bytes: usize| {
             let wait = self.throttle.lock().wait_after(bytes, self.node.clock.monotonic());
             if !wait.is_zero() {
@@ -316,7 +392,7 @@ impl Shared {
                     self.wake.wait_for(&mut sleeping, wait);
                 }
             }
-            !self.is_stopping() && !partition.is_retired() && !partition.is_offline() && self.may_clean(partition)
+            !self.is_stopping() && self.may_clean(partition)
         };
         let ended = |error: CleaningError| match error {
             CleaningError::Stopped => Ok(Outcome::Aborted),
@@ -351,7 +427,6 @@ impl Shared {
         }
         partition.with_log_in_background(|log| log.cleaned_up_to(source, round.end_offset()));
         partition.tell_of_cleaning();
-        self.write_checkpoints();
         Ok(Outcome::Cleaned(round.stats()))
     }
 
@@ -390,20 +465,19 @@ impl Shared {
             self.node.log_cleaner_metrics.uncleanable(uncleanable.values().map(|(log_dir, _)| *log_dir));
         }
         let now = self.node.now();
-        for partition in
-            partitions.iter().filter(|partition| !partition.is_offline() && partition.reader().is_compacted())
-        {
-            if let Some(_taken) = self.take(partition) {
+        for partition in partitions.iter().filter(|partition| partition.reader().is_compacted()) {
+            if let Some(_turn) = self.take(partition) {
                 retain(&self.node, partition, now);
             }
         }
     }
 
+    /// Saves how far the logs are compacted. After a crash before this, the compactions of the pass are only repeated.
     fn write_checkpoints(&self) {
         let directories = self.node.replicas.directories();
-        let partitions = self.node.replicas.all();
-        for log_dir in 0..directories.len() {
-            directories.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, &partitions, |partition| {
+        for log_dir in (0..directories.len()).filter(|log_dir| !self.hangs(*log_dir)) {
+            // The list is taken anew, because the previous log dir may have blocked for long.
+            directories.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, &self.node.replicas.all(), |partition| {
                 partition.reader().first_dirty_offset()
             });
         }
