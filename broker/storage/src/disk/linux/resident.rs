@@ -50,8 +50,8 @@ impl PageCache {
     pub(crate) fn of(descriptor: BorrowedFd<'_>) -> PageCache {
         match rustix::fs::fstatfs(descriptor).map(|file_system| file_system.f_type) {
             Ok(TMPFS_MAGIC) => PageCache::HoldsAll,
-            Ok(EXT4_MAGIC | XFS_MAGIC | BTRFS_MAGIC | F2FS_MAGIC) => PageCache::Counted,
-            Ok(OVERLAYFS_MAGIC) => PageCache::Mapped,
+            Ok(EXT4_MAGIC | XFS_MAGIC | BTRFS_MAGIC | F2FS_MAGIC) if !has_seccomp_filter() => PageCache::Counted,
+            Ok(OVERLAYFS_MAGIC | EXT4_MAGIC | XFS_MAGIC | BTRFS_MAGIC | F2FS_MAGIC) => PageCache::Mapped,
             _ => PageCache::Unknown,
         }
     }
@@ -106,6 +106,13 @@ fn is_refusal(error: Errno) -> bool {
 
 fn read_without_waiting(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u64) -> Result<usize, Errno> {
     preadv2(descriptor, &mut [io::IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT)
+}
+
+/// A filter that is older than `cachestat` may kill the process for that call, as systemd's `SystemCallFilter` does by default.
+#[expect(unsafe_code, reason = "rustix has this call only with a further feature")]
+fn has_seccomp_filter() -> bool {
+    // SAFETY: it reads a setting of this thread.
+    unsafe { libc::prctl(libc::PR_GET_SECCOMP) > 0 }
 }
 
 /// Whether `cachestat` finds all pages of the range. False if the kernel lacks the call, or refuses it for this process or file.
@@ -223,7 +230,7 @@ mod tests {
     #[test]
     fn a_cached_range_needs_no_mapping_where_the_kernel_has_cachestat() {
         let file = on_disk();
-        let (descriptor, page_cache) = (file.as_fd(), PageCache::of(file.as_fd()));
+        let (descriptor, page_cache) = (file.as_fd(), PageCache::Counted);
         if !has_all_pages(descriptor, 0, 1) {
             return eprintln!("skipped: cachestat does not work on this kernel or file system");
         }
@@ -232,6 +239,13 @@ mod tests {
                 refusing(libc::SYS_mincore, Errno::PERM, || page_cache.first_missing(descriptor, position, len));
             assert_eq!(missing.flatten(), None, "{len} bytes at {position}");
         }
+    }
+
+    #[test]
+    fn cachestat_is_not_called_under_a_seccomp_filter() {
+        let file = on_disk();
+        let chosen = refusing(SYS_CACHESTAT, Errno::PERM, || PageCache::of(file.as_fd()));
+        assert!(!matches!(chosen, Some(PageCache::Counted)));
     }
 
     #[test]
