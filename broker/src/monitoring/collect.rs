@@ -14,6 +14,7 @@ mod tiering;
 use std::io::Write;
 use std::sync::Arc;
 
+use milena_metrics::activity::Certificate;
 use milena_metrics::{Scrape, table};
 
 use super::Watched;
@@ -32,24 +33,28 @@ pub(super) struct Facts {
     watched: Arc<Watched>,
     detail: Detail,
     groups: Groups,
+    certificates: Vec<Certificate>,
 }
 
 impl Facts {
     pub(super) async fn gather(watched: Arc<Watched>, detail: Detail) -> Self {
-        let groups = match watched.node.get() {
-            Some(node) => Groups::gather(node, detail).await,
-            None => Groups::default(),
+        let (groups, certificates) = match watched.node.get() {
+            Some(node) => (Groups::gather(node, detail).await, node.certificates().await),
+            None => (Groups::default(), Vec::new()),
         };
-        Self { watched, detail, groups }
+        Self { watched, detail, groups, certificates }
     }
 
     pub(super) fn write(&self, out: &mut Out<'_, '_>) {
-        let Self { watched, detail, groups } = self;
+        let Self { watched, detail, groups, certificates } = self;
         process::write(out);
         let Some(node) = watched.node.get() else { return out.put(&table::BROKER_STATE, &[], STARTING) };
 
         let image = node.image();
         requests::write(out, node, &watched.sampled);
+        for certificate in certificates {
+            out.put(&table::CERTIFICATE_EXPIRY, &[&certificate.listener], certificate.expires_ms / 1000);
+        }
         cluster::write(out, node, &watched.sampled, *detail);
         if node.config.process_roles.broker {
             out.put(

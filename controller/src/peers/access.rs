@@ -41,10 +41,10 @@ impl Access {
         peers: &Peers,
         clock: &dyn Clock,
     ) -> io::Result<Option<(PeerStream, Caller<'_>)>> {
-        if let Some((tls, _)) = &self.tls {
-            incoming.expect_tls(tls)?;
-        }
-        let certificate = incoming.handshake().await?;
+        let certificate = match &self.tls {
+            Some((tls, _)) => incoming.handshake(tls).await?,
+            None => None,
+        };
         let key = incoming.first_api_key().await?;
         let is_node = key == KEY || key == ApiKey::SaslHandshake as i16 && self.sasl.is_some();
         if !is_node {

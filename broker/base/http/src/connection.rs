@@ -87,7 +87,7 @@ impl Connection {
         let stream: Box<dyn Stream> = match tls {
             None => Box::new(stream),
             Some(tls) => {
-                let acceptor = TlsAcceptor::from(Arc::clone(&tls.configs().map_err(io::Error::other)?.server));
+                let acceptor = TlsAcceptor::from(Arc::clone(&tls.current().await.map_err(io::Error::other)?.server));
                 Box::new(timeout(self.limits.read_time, acceptor.accept(stream)).await??)
             }
         };

@@ -87,15 +87,20 @@ pub struct Accepted {
 }
 
 impl Accepted {
-    /// Completes the TLS handshake if TLS is expected. Returns the peer's verified certificate if it showed one.
+    /// Runs the TLS handshake, unless that was done before a hand-over. Returns the peer's verified certificate if it showed one.
     ///
     /// # Errors
     /// A [`TlsFailure`](crate::TlsFailure), or the peer has left, is too slow or must make room for others.
-    pub async fn handshake(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let Some(tls) = &self.frames.tls else { return Ok(None) };
+    pub async fn handshake(&mut self, tls: &Arc<Tls>) -> io::Result<Option<Vec<u8>>> {
+        let session = match self.frames.tls.clone() {
+            Some(session) => session,
+            None => Session::server(tls).await?,
+        };
+        (self.frames.tls, self.sender.tls) = (Some(session.clone()), Some(session.clone()));
+
         let mut socket = tokio::io::join(&mut self.frames.socket, self.sender.socket.stream());
         tokio::select! {
-            certificate = tls.accept(&mut socket) => certificate,
+            certificate = session.accept(&mut socket) => certificate,
             _ = &mut self.ended => Err(io::ErrorKind::ConnectionAborted.into()),
         }
     }
@@ -132,20 +137,11 @@ impl HandedOver {
 }
 
 impl Incoming {
-    /// Expects TLS on this connection. [`handshake`](Self::handshake) or [`Accepted::handshake`] must follow.
-    ///
-    /// # Errors
-    /// The stores cannot be read.
-    pub fn expect_tls(&mut self, tls: &Tls) -> io::Result<()> {
-        self.tls = Some(Session::server(tls)?);
-        Ok(())
-    }
-
     /// As [`Accepted::handshake`].
-    pub async fn handshake(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let Some(tls) = &self.tls else { return Ok(None) };
+    pub async fn handshake(&mut self, tls: &Arc<Tls>) -> io::Result<Option<Vec<u8>>> {
+        let session = Session::server(tls).await?;
         self.stream.set_options();
-        tls.accept(&mut self.stream).await
+        self.tls.insert(session).accept(&mut self.stream).await
     }
 
     /// The API key of the first request, which stays to be read. Cancel-safe.

@@ -7,6 +7,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -77,8 +78,9 @@ impl PeerStream {
     }
 
     /// Runs the client's TLS handshake on a new connection to `host`.
-    pub(crate) async fn start_tls(&mut self, tls: &Tls, host: &str) -> io::Result<()> {
-        self.tls.insert(Session::client(tls, host)?).handshake(&mut self.socket).await
+    pub(crate) async fn start_tls(&mut self, tls: &Arc<Tls>, host: &str) -> io::Result<()> {
+        let session = Session::client(tls, host).await?;
+        self.tls.insert(session).handshake(&mut self.socket).await
     }
 
     /// Whether the peer has neither closed the connection nor sent what nobody asked for.

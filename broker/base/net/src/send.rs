@@ -35,7 +35,7 @@ thread_local! {
 #[derive(Debug)]
 pub struct Sender {
     pub(crate) socket: Writing,
-    tls: Option<Session>,
+    pub(crate) tls: Option<Session>,
     activity: Activity,
     bytes_copied: u64,
     bytes_sent_by_kernel: u64,

@@ -56,13 +56,13 @@ struct State {
 }
 
 impl Session {
-    pub(crate) fn server(tls: &Tls) -> io::Result<Self> {
-        let config = Arc::clone(&tls.configs().map_err(failure)?.server);
+    pub(crate) async fn server(tls: &Arc<Tls>) -> io::Result<Self> {
+        let config = Arc::clone(&tls.current().await.map_err(failure)?.server);
         Ok(Self::new(ServerConnection::new(config).map_err(failure)?.into()))
     }
 
-    pub(crate) fn client(tls: &Tls, host: &str) -> io::Result<Self> {
-        Ok(Self::new(tls.configs().and_then(|configs| configs.connect(host)).map_err(failure)?.into()))
+    pub(crate) async fn client(tls: &Arc<Tls>, host: &str) -> io::Result<Self> {
+        Ok(Self::new(tls.current().await.and_then(|configs| configs.connect(host)).map_err(failure)?.into()))
     }
 
     fn new(mut connection: Connection) -> Self {

@@ -25,7 +25,7 @@ use rustls::{CertificateError, InvalidMessage, PeerMisbehaved};
 pub use configs::Configs;
 pub use jvm::Role;
 pub use principal::PrincipalRules;
-pub use reloading::Tls;
+pub use reloading::{Files, Tls};
 pub use settings::Settings;
 
 /// Why settings, a store or a certificate cannot be used. The text contains no secret.

@@ -1,20 +1,51 @@
 //! Keeps [`Configs`] in step with their settings and files. Each new connection looks at the files' times and sizes.
+//!
+//! The volume of the files may hang. So a connection looks at them on another thread, and only one thread looks at a time.
 
-use std::fs;
+use std::fmt::Debug;
 use std::os::unix::fs::MetadataExt;
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use std::{fs, io, thread};
 
 use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
 
 use crate::{Configs, Error, Settings};
 
 const LOGGER: &str = "org.apache.kafka.common.security.ssl.SslFactory";
+/// How long a connection waits for the files before it uses the stores that were last loaded.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits if no stores were loaded for the settings in force. It is refused after that.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The TLS of one listener or client.
 #[derive(Debug)]
-pub struct Tls(Mutex<State>);
+pub struct Tls {
+    /// Never held while the file system works.
+    state: Mutex<State>,
+    /// Held while the file system works. Locked before `state`.
+    reading: Mutex<()>,
+    /// Admits one thread that checks the files for connections.
+    checking: Arc<Semaphore>,
+    /// Whether a connection has stopped waiting since the last check ended.
+    has_timed_out: AtomicBool,
+    files: OnceLock<Box<dyn Files>>,
+}
 
-#[derive(Debug)]
+/// Stands in for the file system of the stores, so that a test can let it hang.
+pub trait Files: Debug + Send + Sync {
+    /// As [`fs::metadata`].
+    ///
+    /// # Errors
+    /// Those of the file system.
+    fn metadata(&self, path: &Path) -> io::Result<fs::Metadata>;
+}
+
+#[derive(Debug, Clone)]
 struct State {
     settings: Settings,
     /// The files before they were last read; `None` if the settings have changed since.
@@ -28,32 +59,91 @@ type Stamp = Option<(u64, u64, i64, i64)>;
 impl Tls {
     /// Reads no file yet.
     pub fn new(settings: Settings) -> Self {
-        Self(Mutex::new(State { settings, read_at: None, configs: None }))
+        Self {
+            state: Mutex::new(State { settings, read_at: None, configs: None }),
+            reading: Mutex::default(),
+            checking: Arc::new(Semaphore::new(1)),
+            has_timed_out: AtomicBool::new(false),
+            files: OnceLock::new(),
+        }
+    }
+
+    /// Asks `files` from now on whether the stores have changed. Only the first call counts.
+    pub fn use_files(&self, files: impl Files + 'static) {
+        self.files.get_or_init(|| Box::new(files));
     }
 
     /// The settings in force.
     pub fn settings(&self) -> Settings {
-        self.0.lock().settings.clone()
+        self.state.lock().settings.clone()
     }
 
     /// Takes other settings for the next connections.
     pub fn reconfigure(&self, settings: Settings) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if state.settings != settings {
             (state.settings, state.read_at) = (settings, None);
         }
     }
 
+    /// As [`Tls::configs`], for a thread that serves connections. While the files' volume hangs, it returns the stores that were
+    /// last loaded. Cancel-safe.
+    ///
+    /// # Errors
+    /// Also if the volume hangs and the settings have changed: the earlier ones may admit more clients.
+    pub async fn current(self: &Arc<Self>) -> Result<Arc<Configs>, Error> {
+        let loaded = self.loaded();
+        let is_stuck = self.has_timed_out.load(Ordering::Relaxed) && self.checking.available_permits() == 0;
+        if let Some(loaded) = &loaded
+            && (is_stuck || self.state.lock().settings.files().next().is_none())
+        {
+            return Ok(Arc::clone(loaded));
+        }
+
+        match timeout(if loaded.is_some() { CHECK_TIMEOUT } else { LOAD_TIMEOUT }, self.check()).await {
+            Ok(Some(checked)) => return checked,
+            Ok(None) => {}
+            Err(_) if self.has_timed_out.swap(true, Ordering::Relaxed) => {}
+            Err(_) => tracing::warn!(
+                target: LOGGER,
+                "The volume of the keystore or truststore is not responding. Changes of these files take effect when \
+                 it responds again"
+            ),
+        }
+        self.loaded().ok_or_else(|| "the volume of the keystore or truststore is not responding".into())
+    }
+
+    /// The configurations that were last loaded, unless the settings have changed since.
+    fn loaded(&self) -> Option<Arc<Configs>> {
+        let state = self.state.lock();
+        state.read_at.as_ref().and(state.configs.clone())
+    }
+
+    /// Runs [`Tls::configs`] on a new thread. `None` if the system has no thread for it.
+    async fn check(self: &Arc<Self>) -> Option<Result<Arc<Configs>, Error>> {
+        let turn = Arc::clone(&self.checking).acquire_owned().await.ok()?;
+        let (this, (done, checked)) = (Arc::clone(self), oneshot::channel());
+        let check = move || {
+            let configs = this.configs();
+            this.has_timed_out.store(false, Ordering::Relaxed);
+            drop(turn);
+            // The connection may have stopped waiting.
+            _ = done.send(configs);
+        };
+        // Not `spawn_blocking`: a runtime that shuts down would wait for the volume.
+        thread::Builder::new().name("tls-files".to_owned()).spawn(check).ok()?;
+        checked.await.ok()
+    }
+
     /// The configurations for a new connection. The earlier keystore stays in force if the changed one cannot be used, or
-    /// lacks a name of the old one. A changed truststore counts even then, unless it cannot be read.
+    /// lacks a name of the old one. A changed truststore counts even then, unless it cannot be read. Blocks for the files.
     ///
     /// # Errors
     /// The stores could never be used.
     pub fn configs(&self) -> Result<Arc<Configs>, Error> {
-        let mut state = self.0.lock();
-        let stamp =
-            |path| fs::metadata(path).ok().map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()));
-        let stamps = Some(state.settings.files().map(stamp).collect());
+        let _reading = self.reading.lock();
+        let state = self.state.lock().clone();
+        let stamps = Some(state.settings.files().map(|path| self.stamp(path)).collect());
         let earlier = match &state.configs {
             Some(configs) if state.read_at == stamps => return Ok(Arc::clone(configs)),
             earlier => earlier.clone(),
@@ -79,7 +169,15 @@ impl Tls {
                 in_part.unwrap_or(earlier)
             }
         };
-        (state.read_at, state.configs) = (stamps, Some(Arc::clone(&configs)));
+
+        let mut newest = self.state.lock();
+        newest.configs = Some(Arc::clone(&configs));
+        newest.read_at = if newest.settings == state.settings { stamps } else { None };
         Ok(configs)
+    }
+
+    fn stamp(&self, path: &Path) -> Stamp {
+        let file = self.files.get().map_or_else(|| fs::metadata(path), |files| files.metadata(path)).ok()?;
+        Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
     }
 }

@@ -51,7 +51,8 @@ pub(crate) async fn apply_all(
         };
         let Some(change) = change else { return };
         if !change.delta.configs.is_empty() {
-            node.live.on_image(&change.image);
+            // A config provider may read a file.
+            milena_replica::env::blocking(|| node.live.on_image(&change.image));
             replaced_metadata::log_pause(&node.image(), &change.image);
             node.replication_quotas.configure(&change.delta.configs, &change.image);
         }

@@ -40,6 +40,9 @@ use crate::successors::Successors;
 /// How long an internal request to the controller may take.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Maximum threads that validate broker configs at once.
+pub(crate) const CONFIG_VALIDATIONS_MAX: usize = 32;
+
 /// Everything a request may need; one for the life of the process.
 pub struct Node {
     /// The parts that background tasks get. A `Node` dereferences to them.
@@ -76,6 +79,8 @@ pub struct Node {
     pub fetch_conversions: Conversions,
     /// The memory of requests with very short rows.
     pub(crate) dense_requests: DenseRequests,
+    /// Limits the threads that validate broker configs, which reads keystores and other files.
+    pub(crate) config_validations: tokio::sync::Semaphore,
     /// What requests and connections count.
     pub counters: Arc<Counters>,
     /// The other brokers.
@@ -154,17 +159,18 @@ impl Node {
     }
 
     /// The certificate of each listener with TLS.
-    pub fn certificates(&self) -> Vec<Certificate> {
-        let listeners = self.config.listeners.iter().chain(&self.config.controller_listeners);
-        let certificates = listeners.filter_map(|listener| {
-            let times = self.config.tls.get(&listener.name)?.tls.configs().ok()?.validity()?;
-            Some(Certificate {
+    pub async fn certificates(&self) -> Vec<Certificate> {
+        let mut certificates = Vec::new();
+        for listener in self.config.listeners.iter().chain(&self.config.controller_listeners) {
+            let Some(secured) = self.config.tls.get(&listener.name) else { continue };
+            let Some(times) = secured.tls.current().await.ok().and_then(|configs| configs.validity()) else { continue };
+            certificates.push(Certificate {
                 listener: listener.name.clone(),
                 expires_ms: times.end * 1000,
                 issued_ms: times.start * 1000,
-            })
-        });
-        certificates.collect()
+            });
+        }
+        certificates
     }
 
     /// Clients ask thousands of times a second for a topic that cannot be: one line a second is enough.

@@ -349,6 +349,7 @@ impl Opened {
             client_metrics,
             fetch_conversions: Conversions::default(),
             dense_requests: crate::dense_requests::DenseRequests::default(),
+            config_validations: tokio::sync::Semaphore::new(crate::node::CONFIG_VALIDATIONS_MAX),
             counters: Counters::new(&env.clock),
             brokers,
             streams_topics: Default::default(),

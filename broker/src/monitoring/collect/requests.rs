@@ -66,7 +66,4 @@ fn write_clients(out: &mut Out<'_, '_>, node: &Node) {
     for ((_, kind), refused) in REFUSAL_KINDS.iter().zip(&clients.refused) {
         out.put(&table::REFUSALS, &[kind], refused.count());
     }
-    for certificate in node.certificates() {
-        out.put(&table::CERTIFICATE_EXPIRY, &[&certificate.listener], certificate.expires_ms / 1000);
-    }
 }

@@ -219,6 +219,30 @@ fn a_replaced_file_counts_once_it_is_whole() {
     handshake(&tls.configs().unwrap(), &showing("alice.pem", ""), "renewed").unwrap();
 }
 
+/// Its calls block while the test holds the lock.
+#[derive(Debug)]
+struct Volume(Arc<tokio::sync::Mutex<()>>);
+
+impl Files for Volume {
+    fn metadata(&self, path: &Path) -> std::io::Result<fs::Metadata> {
+        drop(self.0.blocking_lock());
+        fs::metadata(path)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_the_volume_hangs_the_last_stores_count_unless_the_settings_have_changed() {
+    let keys = format!("{} | {}", store("key", "broker.pem"), store("trust", "ca.pem"));
+    let (tls, volume) = (Arc::new(Tls::new(settings(&keys).unwrap())), Arc::default());
+    let loaded = tls.configs().unwrap();
+    tls.use_files(Volume(Arc::clone(&volume)));
+
+    let _hanging = volume.lock().await;
+    assert!(Arc::ptr_eq(&loaded, &tls.current().await.unwrap()));
+    tls.reconfigure(settings(&format!("{keys} | client.auth=required")).unwrap());
+    fails(tls.current().await, "not responding");
+}
+
 #[test]
 fn a_replaced_file_must_keep_the_names() {
     let file = tempfile::Builder::new().suffix(".pem").tempfile().unwrap();

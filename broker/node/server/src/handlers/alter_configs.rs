@@ -7,10 +7,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use milena_config::{InvalidAlteration, validate_broker_replace};
+use milena_config::validate_broker_replace;
 
 use super::context::{Context, EndpointType};
-use super::support::config_resources::{BROKER, OnConfigs, Shapes, TOPIC, altered_broker, in_order};
+use super::support::config_resources::{
+    BROKER, OnConfigs, Shapes, TOPIC, altered_broker, in_order, validate_with_files,
+};
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::timeouts::ADMIN_TIMEOUT;
 use super::support::wire::text;
@@ -92,8 +94,5 @@ fn validate(
     let entries: Vec<_> =
         resource.configs.iter().map(|it| (it.name.as_str(), it.value.as_deref().unwrap_or_default())).collect();
     let image = context.node.image();
-    validate_broker_replace(&context.node.config, &image, scope, &entries).map_err(|error| match error {
-        InvalidAlteration::InvalidRequest(message) => (ResponseError::InvalidRequest, message),
-        InvalidAlteration::InvalidConfig(message) => (ResponseError::InvalidConfig, message),
-    })
+    validate_with_files(context, || validate_broker_replace(&context.node.config, &image, scope, &entries))
 }

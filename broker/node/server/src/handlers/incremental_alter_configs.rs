@@ -9,11 +9,12 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsRes
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
-use milena_config::{AlterOperation, Alteration, InvalidAlteration, validate_broker_alter};
+use milena_config::{AlterOperation, Alteration, validate_broker_alter};
 
 use super::context::{Context, EndpointType};
 use super::support::config_resources::{
-    BROKER, BROKER_LOGGER, OnConfigs, Shapes, TOPIC, altered_broker, in_order, this_node,
+    BROKER, BROKER_LOGGER, OnConfigs, Shapes, TOPIC, altered_broker, in_order, refusal_of, this_node,
+    validate_with_files,
 };
 use super::support::errors::INVALID_REQUEST;
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
@@ -107,7 +108,7 @@ fn preprocess(context: &Context<'_>, resource: &AlterConfigsResource, validate_o
             this_node(context, &resource.resource_name)?;
             let alterations =
                 alterations(resource).ok_or_else(|| (ResponseError::InvalidRequest, INVALID_REQUEST.to_owned()))?;
-            crate::logging::alter_loggers(&alterations, validate_only).map_err(refusal)?;
+            crate::logging::alter_loggers(&alterations, validate_only).map_err(refusal_of)?;
             Ok(Road::Done)
         }
         TOPIC if context.node.protects_topic(&resource.resource_name) => {
@@ -125,14 +126,7 @@ fn validate_broker(context: &Context<'_>, resource: &AlterConfigsResource) -> Re
     // Unknown operations are the controller's to refuse.
     let Some(alterations) = alterations(resource) else { return Ok(()) };
     let image = context.node.image();
-    validate_broker_alter(&context.node.config, &image, scope, &alterations).map_err(refusal)
-}
-
-fn refusal(error: InvalidAlteration) -> Refusal {
-    match error {
-        InvalidAlteration::InvalidRequest(message) => (ResponseError::InvalidRequest, message),
-        InvalidAlteration::InvalidConfig(message) => (ResponseError::InvalidConfig, message),
-    }
+    validate_with_files(context, || validate_broker_alter(&context.node.config, &image, scope, &alterations))
 }
 
 fn alterations(resource: &AlterConfigsResource) -> Option<Vec<Alteration<'_>>> {

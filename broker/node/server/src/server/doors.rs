@@ -212,7 +212,7 @@ impl Doors {
         static FAILED: Limited = Limited::new();
         loop {
             self.slot(listener).await;
-            match entrance.accept(self.node.config.tls.get(listener)).await {
+            match entrance.accept().await {
                 Ok(incoming) => {
                     let delay = self.quotas.lock().record(listener, self.started.elapsed());
                     if !delay.is_zero() {

@@ -18,7 +18,7 @@ pub(super) async fn succeeds(
     stop: &mut watch::Receiver<bool>,
 ) -> bool {
     let certificate = tokio::select! {
-        certificate = accepted.handshake() => certificate,
+        certificate = accepted.handshake(&listener.tls) => certificate,
         _ = stop.wait_for(|stop| *stop) => return false,
     };
     let refusal = match certificate {

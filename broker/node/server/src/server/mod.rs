@@ -16,7 +16,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use milena_config::TlsListener;
 use milena_net::Memory;
 use milena_net::listener::{HandedOver, Incoming, Listener, ListenerError, SocketOptions};
 use tokio::sync::{Mutex, mpsc, watch};
@@ -51,15 +50,9 @@ impl Entrance {
     }
 
     /// Waits for the next connection. One that the controller passes on has its TLS already. Cancel-safe.
-    async fn accept(&self, tls: Option<&TlsListener>) -> io::Result<Incoming> {
+    async fn accept(&self) -> io::Result<Incoming> {
         match self {
-            Self::Socket(socket) => {
-                let mut incoming = socket.accept().await?;
-                if let Some(listener) = tls {
-                    incoming.expect_tls(&listener.tls)?;
-                }
-                Ok(incoming)
-            }
+            Self::Socket(socket) => socket.accept().await,
             Self::Controller(clients) => match clients.lock().await.recv().await {
                 Some(client) => client.accept(),
                 // It has stopped.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kafka_protocol::ResponseError;
-use milena_config::BrokerScope;
+use milena_config::{BrokerScope, InvalidAlteration};
 use milena_metadata::decide::{check_resource_shape, repeated_resources};
 
 use super::errors::denial_message;
@@ -95,6 +95,26 @@ pub(crate) fn this_node(context: &Context<'_>, name: &str) -> Result<BrokerScope
         return Ok(BrokerScope::ThisBroker);
     }
     Err((ResponseError::InvalidRequest, format!("Unexpected broker id, expected {expected}, but received {id}")))
+}
+
+/// Validates broker configs off the runtime's threads, because the volume of a keystore or another file may hang.
+pub(crate) fn validate_with_files(
+    context: &Context<'_>,
+    validate: impl FnOnce() -> Result<(), InvalidAlteration>,
+) -> Result<(), (ResponseError, String)> {
+    let Ok(_thread) = context.node.config_validations.try_acquire() else {
+        let message = "Too many changes of broker configs are being validated. Check the volumes of the keystores.";
+        return Err((ResponseError::RequestTimedOut, message.to_owned()));
+    };
+    milena_replica::env::blocking(validate).map_err(refusal_of)
+}
+
+/// The error code and the message for a config that is refused.
+pub(crate) fn refusal_of(error: InvalidAlteration) -> (ResponseError, String) {
+    match error {
+        InvalidAlteration::InvalidRequest(message) => (ResponseError::InvalidRequest, message),
+        InvalidAlteration::InvalidConfig(message) => (ResponseError::InvalidConfig, message),
+    }
 }
 
 /// Sorts the rows of an answer into the order of the request's resources. A resource may be named more than once.

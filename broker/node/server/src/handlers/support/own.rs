@@ -69,7 +69,7 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
                 Ok(json) => (0, json),
                 Err((error, message)) => (error.code(), message.into_bytes()),
             },
-            _ => with_code(activity(context)),
+            _ => with_code(Box::pin(activity(context)).await),
         };
         encode_with(context.head(), body.len(), [code].into_iter().collect(), |frame| {
             frame.put_i16(code);
@@ -146,9 +146,10 @@ fn scrubbing(context: &Context<'_>) -> Scrubbing {
     scrubbing
 }
 
-fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
+async fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
     OnCluster::listed(Describe).check(context)?;
     let (node, counters) = (context.node, &context.node.counters);
+    let certificates = node.certificates().await;
 
     let mut refusals = counters.clients.refusals();
     for denied in refusals.iter_mut().filter_map(|refusal| refusal.denied.as_mut()) {
@@ -189,7 +190,7 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         connections,
         refusals,
         groups,
-        certificates: node.certificates(),
+        certificates,
         tiering: tiering(context),
         aside: aside(context),
         hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),

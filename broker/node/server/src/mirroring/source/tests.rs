@@ -65,8 +65,7 @@ impl Server {
                 "ssl.keystore.type=PEM | ssl.keystore.location={STORES}/{keystore} | ssl.client.auth=required | \
                  ssl.truststore.type=PEM | ssl.truststore.location={STORES}/ca.pem"
             ));
-            incoming.expect_tls(&Tls::new(Settings::read(&keys).unwrap())).unwrap();
-            incoming.handshake().await.ok()?;
+            incoming.handshake(&Arc::new(Tls::new(Settings::read(&keys).unwrap()))).await.ok()?;
         }
         let (mut stream, mut is_known) = (PeerStream::from(incoming), self.password.is_none());
         loop {
