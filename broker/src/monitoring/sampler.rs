@@ -79,17 +79,16 @@ pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port
 
 fn ask_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_aside: bool) -> JoinHandle<()> {
     let (node, watched) = (Arc::clone(node), Arc::clone(watched));
-    let ask = move || {
-        let directories = node.replicas.directories();
-        match directories.space(log_dir) {
+    tokio::spawn(async move {
+        let space = node.replicas.directories().space(log_dir).await;
+        match space {
             Some(space) => _ = watched.sampled.space.lock().insert(log_dir, space),
             None => _ = watched.sampled.space.lock().remove(&log_dir),
         }
         if counts_aside {
-            directories.count_aside(log_dir);
+            _ = milena_replica::env::spawn_blocking(move || node.replicas.directories().count_aside(log_dir)).await;
         }
-    };
-    tokio::spawn(async move { _ = milena_replica::env::spawn_blocking(ask).await })
+    })
 }
 
 /// Returns how long an average worker thread has been busy.

@@ -9,7 +9,8 @@ mod verified;
 use std::io;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
@@ -24,12 +25,16 @@ pub(crate) struct LogFile {
     file: Arc<dyn DiskFile>,
     /// Belongs to the segment, and outlives the descriptor.
     verified: Arc<Mutex<Verified>>,
-    page_cache: OnceLock<PageCache>,
+    /// Asked when the file is opened, because on a network volume the question may block.
+    page_cache: Option<PageCache>,
+    /// See [`Place::is_local`](crate::segment::Place::is_local).
+    is_local: Arc<AtomicBool>,
 }
 
 impl LogFile {
-    pub(crate) fn new(file: Arc<dyn DiskFile>, verified: &Arc<Mutex<Verified>>) -> LogFile {
-        LogFile { file, verified: Arc::clone(verified), page_cache: OnceLock::new() }
+    pub(crate) fn new(file: Arc<dyn DiskFile>, verified: &Arc<Mutex<Verified>>, is_local: &Arc<AtomicBool>) -> LogFile {
+        let page_cache = file.descriptor().map(PageCache::of);
+        LogFile { file, verified: Arc::clone(verified), page_cache, is_local: Arc::clone(is_local) }
     }
 
     /// Call it before these bytes are read. Returns whether they are warm.
@@ -49,8 +54,12 @@ impl LogFile {
     }
 
     fn first_missing_page(&self, position: u64, len: usize) -> Option<u64> {
-        let Some(file) = self.file.descriptor() else { return Some(position) };
-        self.page_cache.get_or_init(|| PageCache::of(file)).first_missing(file, position, len)
+        let Some((page_cache, file)) = self.page_cache.zip(self.file.descriptor()) else { return Some(position) };
+        let first_missing = page_cache.first_missing(file, position, len);
+        if first_missing.is_none() && !self.is_local.load(Ordering::Relaxed) {
+            self.is_local.store(true, Ordering::Relaxed);
+        }
+        first_missing
     }
 
     /// The same file, whose reads are not noted.
@@ -60,8 +69,9 @@ impl LogFile {
 }
 
 impl FileSource for LogFile {
+    /// A thread that may not wait gets the descriptor only on a local file system.
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        self.file.descriptor()
+        if may_wait() || self.is_local.load(Ordering::Relaxed) { self.file.descriptor() } else { None }
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {

@@ -16,7 +16,7 @@ mod warmth;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
@@ -24,7 +24,7 @@ use parking_lot::{Mutex, ReentrantMutex, RwLock};
 
 use crate::copies::Copies;
 use crate::descriptors::{BoundedDisk, Slot};
-use crate::disk::{Disk, DiskFile, Open};
+use crate::disk::{Disk, DiskFile, Open, may_wait};
 use crate::error::{DiskError, ReadError};
 use crate::log_config::LogConfig;
 use crate::log_file::{LogFile, Verified};
@@ -68,29 +68,48 @@ pub(crate) struct SegmentSizes {
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) bounded: BoundedDisk,
+    /// Never held while the disk works.
     dir: RwLock<Arc<Path>>,
+    /// Held while the directory gets another name. Locked before `dir`.
+    renaming: Mutex<()>,
+    is_local: Arc<AtomicBool>,
     /// Counts the segments that have gained a `.txnindex`. A repair can add one to a closed segment.
     pub(crate) new_transaction_indexes: AtomicU64,
 }
 
 impl Place {
     pub(crate) fn new(bounded: BoundedDisk, dir: &Path) -> Place {
-        Place { bounded, dir: RwLock::new(Arc::from(dir)), new_transaction_indexes: AtomicU64::new(0) }
+        Place {
+            bounded,
+            dir: RwLock::new(Arc::from(dir)),
+            renaming: Mutex::default(),
+            is_local: Arc::default(),
+            new_transaction_indexes: AtomicU64::new(0),
+        }
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
         &*self.bounded.disk
     }
 
+    /// Whether the file system has ever reported bytes in the page cache. A network volume never does, and any call to it may
+    /// wait for its server, even if the kernel has the name and the bytes in memory.
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_local.load(Ordering::Relaxed)
+    }
+
+    /// The partition directory. During a rename, a thread that may not wait gets the old name.
     pub(crate) fn dir(&self) -> Arc<Path> {
+        let _renamed = may_wait().then(|| self.renaming.lock());
         Arc::clone(&self.dir.read())
     }
 
     /// Give the directory another name. A concurrent lookup of a file waits, and then uses the new name.
     pub(crate) fn rename_dir(&self, to: &Path) -> Result<(), DiskError> {
-        let mut dir = self.dir.write();
+        let _renaming = self.renaming.lock();
+        let dir = Arc::clone(&self.dir.read());
         self.disk().rename(&dir, to).map_err(DiskError::new("rename", &dir))?;
-        *dir = Arc::from(to);
+        *self.dir.write() = Arc::from(to);
         Ok(())
     }
 
@@ -111,6 +130,9 @@ pub(crate) struct Segment {
     copies: Arc<Slot<Arc<Mutex<Copies>>>>,
     /// Held while the files get other names, and while one of them is opened by its name.
     stage: RwLock<Stage>,
+    /// Held while the time index is cut to what fits the log. Locked before `state`.
+    fitting_times: Mutex<()>,
+    /// Never held while the disk works: the threads that serve connections lock it.
     state: Mutex<State>,
     /// Locked after `state`.
     verified: Arc<Mutex<Verified>>,
@@ -180,6 +202,7 @@ impl Segment {
             transaction_index: Arc::default(),
             copies: Arc::default(),
             stage: RwLock::new(Stage::Live),
+            fitting_times: Mutex::default(),
             state: Mutex::new(state),
             verified: Arc::default(),
             has_failed_sync: ReentrantMutex::default(),
@@ -231,7 +254,8 @@ impl Segment {
     pub(crate) fn open_log(&self) -> Result<Arc<LogFile>, DiskError> {
         self.place.bounded.descriptors.files().get(&self.log, || {
             let (path, file) = self.reach(LOG, |path| self.place.disk().open(path, Open::Write));
-            file.map(|file| (Arc::new(LogFile::new(file, &self.verified)), 1)).map_err(DiskError::new("open", &path))
+            let file = file.map_err(DiskError::new("open", &path))?;
+            Ok((Arc::new(LogFile::new(file, &self.verified, &self.place.is_local)), 1))
         })
     }
 

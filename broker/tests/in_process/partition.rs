@@ -13,7 +13,7 @@ use milena::replica::committer::{Commit as _, Need};
 use milena::replica::directories::{Directories, FoundDir};
 use milena::replica::host::Host;
 use milena::replica::partition::{
-    AckWait, Appended, FetchSpec, Found, Isolation, LeadersAnswer, Partition, PartitionError, Refusal,
+    AckWait, Appended, FetchSpec, Fetched, Found, Isolation, LeadersAnswer, Partition, PartitionError, Refusal,
 };
 use milena::replica::waiting_followers::Waiting;
 use milena_metadata::record::LEADER_RECOVERED;
@@ -138,6 +138,10 @@ fn outcome(wait: Option<AckWait>) -> Result<(), PartitionError> {
     let Some(wait) = wait else { return Ok(()) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async { tokio::time::timeout(PATIENCE, wait.done()).await }).unwrap()
+}
+
+fn plan(partition: &Partition, spec: FetchSpec) -> Result<Fetched, PartitionError> {
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(partition.fetch(spec))
 }
 
 fn is_over(wait: &AckWait) -> bool {
@@ -286,15 +290,18 @@ fn a_fetch_below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
     partition.with_log_blocking(|log| log.delete_records(2, 4, Reason::DeleteRecords)).unwrap();
     // The reader's last record has epoch 3, which this log does not know.
     let fetch = |fetch_offset| {
-        partition.fetch(FetchSpec {
-            current_leader_epoch: 5,
-            fetch_offset,
-            last_fetched_epoch: 3,
-            max_bytes: 1_000,
-            isolation: Isolation::ReadUncommitted,
-            min_one_batch: true,
-            now: NOW,
-        })
+        plan(
+            partition,
+            FetchSpec {
+                current_leader_epoch: 5,
+                fetch_offset,
+                last_fetched_epoch: 3,
+                max_bytes: 1_000,
+                isolation: Isolation::ReadUncommitted,
+                min_one_batch: true,
+                now: NOW,
+            },
+        )
     };
     assert!(matches!(fetch(1), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));
     assert!(matches!(fetch(2).unwrap().found, Found::Diverging(_)));
@@ -321,7 +328,7 @@ fn a_fetch_without_room_for_records_reads_nothing_from_the_disk() {
                 now: NOW,
             };
             let before = disk.reads();
-            partition.fetch(spec).map(|fetched| (fetched.found.bytes() > 0, disk.reads() > before))
+            plan(partition, spec).map(|fetched| (fetched.found.bytes() > 0, disk.reads() > before))
         };
         assert_eq!((reads(5, 0).unwrap(), reads(5, 1_000).unwrap()), ((false, false), (true, true)));
         assert!(matches!(reads(201, 0), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));

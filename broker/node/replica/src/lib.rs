@@ -13,6 +13,7 @@ pub mod maintenance;
 pub mod metrics;
 pub mod mirroring;
 pub mod node;
+pub mod readers;
 pub mod replica;
 pub mod replication;
 pub mod runtime;

@@ -115,6 +115,8 @@ pub struct Remote {
     indexes: Cache<(Place, ObjectId), SegmentIndex>,
     chunks: Cache<(Place, Object), CachedChunk>,
     files: Arc<ChunkFiles>,
+    /// The threads that read the files of cached chunks.
+    pub(crate) cache_readers: Arc<crate::readers::Readers>,
     /// The downloads that nobody awaits.
     pending: Mutex<BTreeSet<(Place, read::Download)>>,
     readers: Gate,
@@ -156,6 +158,7 @@ impl Remote {
             }),
             chunks: Cache::new(config.cache_bytes, chunks_max, CachedChunk::weight),
             files: Arc::new(ChunkFiles::new(disk, config.cache_dir.clone().unwrap_or(log_dir), config.cache_bytes)),
+            cache_readers: Arc::default(),
             pending: Mutex::default(),
             readers: Gate::default(),
             copy_pace: Pace::default(),

@@ -19,7 +19,7 @@ use super::{
     CLEANED, DELETED, INDEX, LOG, NO_TIMES, Place, SWAP, Segment, SegmentFiles, SegmentSizes, TIME_INDEX,
     TRANSACTION_INDEX,
 };
-use crate::disk::Open;
+use crate::disk::{Open, may_wait};
 use crate::error::DiskError;
 use crate::removal::{self, Reason};
 use crate::{offset_index, time_index};
@@ -47,9 +47,10 @@ impl Stage {
 }
 
 impl Segment {
-    /// One of its files, as it is called now.
+    /// One of its files, as it is called now. During a rename, a thread that may not wait gets a name that suits only messages.
     pub(crate) fn path(&self, suffix: &str) -> PathBuf {
-        self.path_at(*self.stage.read(), suffix)
+        let stage = if may_wait() { Some(self.stage.read()) } else { self.stage.try_read() };
+        self.path_at(stage.as_deref().map_or(Stage::Live, |stage| *stage), suffix)
     }
 
     fn path_at(&self, stage: Stage, suffix: &str) -> PathBuf {
@@ -60,7 +61,10 @@ impl Segment {
 
     /// Do something with one of its files by its name, which does not change meanwhile.
     pub(crate) fn reach<T>(&self, suffix: &str, how: impl Fn(&Path) -> io::Result<T>) -> (PathBuf, io::Result<T>) {
-        let stage = self.stage.read();
+        let stage = if may_wait() { Some(self.stage.read()) } else { self.stage.try_read() };
+        let Some(stage) = stage.filter(|_| may_wait() || self.place.is_local()) else {
+            return (self.path(suffix), Err(io::ErrorKind::WouldBlock.into()));
+        };
         let reach = || {
             let path = self.path_at(*stage, suffix);
             let reached = how(&path);
@@ -189,5 +193,41 @@ impl Segment {
             *stage = Stage::Deleted;
         }
         Ok(renamed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use super::*;
+    use crate::descriptors::{BoundedDisk, Descriptors};
+    use crate::disk::{Disk as _, SimDisk, without_waiting};
+
+    fn segment() -> Segment {
+        let (disk, dir) = (SimDisk::new(1), Path::new("/data/topic-0"));
+        disk.create_dir_all(dir).unwrap();
+        let place = Place::new(BoundedDisk { disk: Arc::new(disk), descriptors: Descriptors::new(10, 1 << 20) }, dir);
+        Segment::create(&Arc::new(place), 0, 0).unwrap()
+    }
+
+    fn try_to_open(segment: &Segment) -> Result<(), io::ErrorKind> {
+        without_waiting(|| segment.open_log()).map(drop).map_err(|error| error.source.kind())
+    }
+
+    #[test]
+    fn a_thread_that_may_not_wait_opens_files_only_on_a_local_file_system() {
+        let segment = segment();
+        assert_eq!(try_to_open(&segment), Err(io::ErrorKind::WouldBlock));
+        segment.place.is_local.store(true, Ordering::Relaxed);
+        assert_eq!(try_to_open(&segment), Ok(()));
+    }
+
+    #[test]
+    fn a_thread_that_may_not_wait_does_not_wait_for_a_rename() {
+        let segment = segment();
+        segment.place.is_local.store(true, Ordering::Relaxed);
+        let _renames = (segment.stage.write(), segment.place.renaming.lock());
+        assert_eq!(try_to_open(&segment), Err(io::ErrorKind::WouldBlock));
     }
 }

@@ -7,6 +7,7 @@
 
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
+use parking_lot::MutexGuard;
 
 use super::{LOG, Segment, TIME_INDEX};
 use crate::error::{DiskError, ReadError};
@@ -49,13 +50,14 @@ impl Segment {
         self.walk_for_largest(walk_from, size, &mut times.largest)?;
 
         // Another thread may have read the times while the lock was free.
+        let _fitting = self.fitting_times.lock();
         let mut state = self.state.lock();
         if let Some(known) = state.times {
             return Ok(known);
         }
         if entries != state.time_entries_written {
             // Nothing is written to it before its times are known.
-            self.cut(TIME_INDEX, (entries * time_index::ENTRY_BYTES) as u64)?;
+            MutexGuard::unlocked(&mut state, || self.cut(TIME_INDEX, (entries * time_index::ENTRY_BYTES) as u64))?;
             state.time_entries_written = entries;
         }
         state.times = Some(times);

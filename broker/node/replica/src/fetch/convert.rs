@@ -97,7 +97,7 @@ impl Conversions {
                 return Ok(Bytes::from(converted.message_set));
             }
             offset = converted.next_offset;
-            next = match partition.fetch(FetchSpec { fetch_offset: offset, min_one_batch: true, ..spec }) {
+            next = match partition.fetch(FetchSpec { fetch_offset: offset, min_one_batch: true, ..spec }).await {
                 // Deleted since, or cut off: the next fetch begins anew.
                 Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => break,
                 fetched => fetched?.found.take_local(),

@@ -188,11 +188,11 @@ impl Read<'_> {
 
     /// The same with plans instead of records, for a caller that may shorten them.
     pub async fn planned(&self, slots: &mut Slots) -> Vec<Row> {
-        let mut rows = self.plan_due(slots, Pass::First);
+        let mut rows = self.plan_due(slots, Pass::First).await;
         // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
         let mut deadline = self.download_wait(&rows).map(|wait| Instant::now() + wait).or(self.wait.deadline);
         while let Some(until) = deadline
-            && let Some(missing) = self.missing(&rows, slots.len())
+            && let Some(missing) = self.missing(&rows, slots.len()).await
         {
             slots.waiter.expect(self.enough_bytes(), missing);
             // Busy partitions may wake it before each wait. It must still yield, and end in time.
@@ -200,19 +200,21 @@ impl Read<'_> {
             if timeout_at(until, slots.waiter.woken()).await.is_err() || Instant::now() >= until {
                 deadline = None;
             }
-            rows = self.plan_due(slots, Pass::AfterWait);
+            rows = self.plan_due(slots, Pass::AfterWait).await;
         }
         if cfg!(debug_assertions) {
-            self.check_quiet(slots);
+            Box::pin(self.check_quiet(slots)).await;
         }
         rows
     }
 
     /// How many more bytes a read of `wanted` would wait for; 0 if it would return at once.
-    pub fn missing_bytes(&self, wanted: &[&Wanted]) -> i64 {
-        let (mut room, found) = (self.room(), wanted.iter().zip((self.find)(wanted)));
-        let rows: Vec<Row> = found.map(|(wanted, found)| self.row(0, wanted, found, &mut room)).collect();
-        self.missing(&rows, rows.len()).unwrap_or(0)
+    pub async fn missing_bytes(&self, wanted: &[&Wanted]) -> i64 {
+        let (mut room, mut rows) = (self.room(), Vec::with_capacity(wanted.len()));
+        for (wanted, found) in wanted.iter().zip((self.find)(wanted)) {
+            rows.push(self.row(0, wanted, found, &mut room).await);
+        }
+        self.missing(&rows, rows.len()).await.unwrap_or(0)
     }
 
     /// Waits for records after those of the last plan, or whatever else the reader must hear of.
@@ -237,7 +239,7 @@ impl Read<'_> {
     }
 
     /// Plans the due slots, and returns the rows of those that stay due. Whatever happens from here on reaches the waiter.
-    fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<Row> {
+    async fn plan_due(&self, slots: &mut Slots, pass: Pass) -> Vec<Row> {
         let (mut room, mut rows) = (self.room(), Vec::new());
         slots.waiter.set_count(self.enough_bytes());
         // As in Kafka, a negative limit fails only the first partition, even if that one is quiet.
@@ -264,7 +266,7 @@ impl Read<'_> {
                 Err(_) => _ = slots.take_reads(slot),
             }
 
-            let row = self.row(slot, slots.wanted(slot), found, &mut room);
+            let row = self.row(slot, slots.wanted(slot), found, &mut room).await;
             if let (Some(partition), Ok(Fetched { is_followed: true, .. })) = (&row.partition, &row.outcome) {
                 partition.on_reader_waits(self.wait.max_ms);
             }
@@ -277,12 +279,12 @@ impl Read<'_> {
     }
 
     /// Panics if a quiet slot has missed a change.
-    fn check_quiet(&self, slots: &Slots) {
+    async fn check_quiet(&self, slots: &Slots) {
         let (quiet, metadata_offset) = slots.quiet();
         let found = (self.find)(&quiet.iter().map(|(slot, _)| slots.wanted(*slot)).collect::<Vec<_>>());
         let mut room = self.room();
         for ((slot, offsets), found) in quiet.into_iter().zip(found) {
-            let row = self.row(slot, slots.wanted(slot), found, &mut room);
+            let row = self.row(slot, slots.wanted(slot), found, &mut room).await;
             let diverges = matches!(row.outcome, Ok(Fetched { found: Found::Diverging(_), .. }));
             // Wait for the partition's locks first: by then it has reported any change.
             let holds = (row.offsets() == Some(offsets) && !diverges)
@@ -297,9 +299,9 @@ impl Read<'_> {
         }
     }
 
-    fn row(&self, slot: usize, wanted: &Wanted, found: Readable, room: &mut Room) -> Row {
+    async fn row(&self, slot: usize, wanted: &Wanted, found: Readable, room: &mut Room) -> Row {
         let (outcome, partition) = match found {
-            Ok(partition) => (self.plan(&partition, wanted.position, room), Some(partition)),
+            Ok(partition) => (self.plan(&partition, wanted.position, room).await, Some(partition)),
             Err(failure) => (Err(failure), None),
         };
         let row = Row { slot, wanted: wanted.clone(), partition, outcome, records: None };
@@ -316,13 +318,13 @@ impl Read<'_> {
         Room { now: self.host.now(), bytes: self.max_bytes, is_empty: true }
     }
 
-    fn plan(&self, partition: &Partition, position: Position, room: &Room) -> Result<Fetched, Failure> {
+    async fn plan(&self, partition: &Partition, position: Position, room: &Room) -> Result<Fetched, Failure> {
         let mut spec = self.spec(position, room.now);
         spec.max_bytes = spec.max_bytes.min(room.bytes);
         spec.min_one_batch |= room.is_empty;
         let fetched = match &self.source {
-            Source::Leader => partition.fetch(spec),
-            Source::AnyReplica(client) => partition.fetch_from_replica(spec, client.as_ref()),
+            Source::Leader => partition.fetch(spec).await,
+            Source::AnyReplica(client) => partition.fetch_from_replica(spec, client.as_ref()).await,
         };
         let fetched = fetched.map_err(Failure::Partition)?;
         if spec.max_bytes < 0 && fetched.found.bytes() > 0 { Err(Failure::NegativeLimit) } else { Ok(fetched) }
@@ -335,7 +337,7 @@ impl Read<'_> {
     }
 
     /// The bytes to wait for; `None` if the read is to return. Those of its `partitions` that have no row are quiet.
-    fn missing(&self, rows: &[Row], partitions: usize) -> Option<i64> {
+    async fn missing(&self, rows: &[Row], partitions: usize) -> Option<i64> {
         // No record of another partition waits for a download.
         let awaits_download = self.download_wait(rows).is_some();
         let min_bytes = if awaits_download { 1 } else { self.enough_bytes() };
@@ -344,27 +346,32 @@ impl Read<'_> {
         if bytes as i64 >= min_bytes || !is_any_known || rows.iter().any(Row::has_news) {
             return None;
         }
-        Some(min_bytes - self.bytes_to_be_had(rows)).filter(|missing| *missing > 0)
+        Some(min_bytes - self.bytes_to_be_had(rows).await).filter(|missing| *missing > 0)
     }
 
     /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
     /// or in the tier has a backlog and never waits, whatever its `min_bytes`.
-    fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
-        let bytes = |row: &Row| {
-            let Position { fetch_offset, max_bytes, .. } = row.wanted.position;
-            let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
-            if fetch_offset >= bound || row.is_downloading() {
-                return None;
-            }
-            let partition = row.partition.as_ref()?;
-            let reader = partition.reader();
-            if fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(fetch_offset, bound) {
-                return Some(i64::from(i32::MAX));
-            }
-            let bytes = partition.seek(|reader| reader.bytes_between(fetch_offset, bound)).ok()?;
-            Some((bytes as i64).min(i64::from(max_bytes)))
-        };
-        rows.iter().filter_map(bytes).sum()
+    async fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
+        let mut bytes = 0;
+        for row in rows {
+            bytes += self.bytes_in(row).await.unwrap_or(0);
+        }
+        bytes
+    }
+
+    async fn bytes_in(&self, row: &Row) -> Option<i64> {
+        let Position { fetch_offset, max_bytes, .. } = row.wanted.position;
+        let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
+        if fetch_offset >= bound || row.is_downloading() {
+            return None;
+        }
+        let partition = row.partition.as_ref()?;
+        let reader = partition.reader();
+        if fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(fetch_offset, bound) {
+            return Some(i64::from(i32::MAX));
+        }
+        let bytes = partition.look_up(move |reader| reader.bytes_between(fetch_offset, bound)).await.ok()?;
+        Some((bytes as i64).min(i64::from(max_bytes)))
     }
 }
 
@@ -372,7 +379,7 @@ impl Read<'_> {
 ///
 /// # Errors
 /// The device refused or a batch is damaged, which takes the log dir or the partition offline; or a truncation took the range;
-/// or the cached copy of a tiered chunk is damaged.
+/// or the cached copy of a tiered chunk is damaged; or the disk does not respond.
 pub async fn checked(partition: &Partition, local: LocalRange) -> Result<Chunk, PartitionError> {
     ready(partition, local, warm::ColdReads::Verified).await
 }
@@ -399,9 +406,11 @@ pub async fn checked_whole(
 async fn ready(partition: &Partition, local: LocalRange, cold: warm::ColdReads) -> Result<Chunk, PartitionError> {
     let LocalRange { range, check, just_written, cuts } = local;
     match check {
-        Check::Log(check) => {
-            warm::ready(range, just_written, check, cold).await.map_err(|error| error.take_offline(partition, cuts))
+        Check::Log(check) => warm::ready(partition, range, just_written, check, cuts, cold).await,
+        Check::Tier(chunk) => {
+            let readers = &partition.remote()?.cache_readers;
+            let range = Box::pin(readers.run(move || chunk.check(&range).map(|()| range))).await??;
+            Ok(Chunk::File(readers.unless_stuck(range)))
         }
-        Check::Tier(chunk) => Ok(Box::pin(chunk.check(&range)).await.map(|()| Chunk::File(range))?),
     }
 }

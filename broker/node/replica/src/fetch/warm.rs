@@ -48,7 +48,7 @@ pub enum ColdReads {
 
 /// Why a cold range is not served.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ColdReadError {
+enum ColdReadError {
     /// The device refused.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -60,7 +60,7 @@ pub(super) enum ColdReadError {
 impl ColdReadError {
     /// A device that refuses takes its log dir offline, a damaged batch its partition; nothing of it is sent.
     /// Neither happens if the log was truncated since the range was planned, at `cuts`.
-    pub(super) fn take_offline(self, partition: &Partition, cuts: Cuts) -> PartitionError {
+    fn take_offline(self, partition: &Partition, cuts: Cuts) -> PartitionError {
         let error = match self {
             Self::Disk(error) => ReadError::Disk(error),
             Self::Corrupt(damage) => ReadError::Corrupt(damage),
@@ -71,24 +71,24 @@ impl ColdReadError {
 
 /// Makes a range into something that can be sent without waiting for the device.
 pub(super) async fn ready(
+    partition: &Partition,
     range: FileRange,
     just_written: bool,
     check: RangeCheck,
+    cuts: Cuts,
     cold: ColdReads,
-) -> Result<Chunk, ColdReadError> {
+) -> Result<Chunk, PartitionError> {
     if let Some(chunk) = at_once(&range, just_written, &check) {
         return Ok(chunk);
     }
-    let path = check.path();
     let read = move || {
         let unverified = if cold == ColdReads::Unverified { unverified(range.len, &check) } else { None };
         // A read that has failed is repeated by the one that can say why.
         unverified.map_or_else(|| verified(range.len, check), Ok)
     };
-    match crate::env::spawn_blocking(read).await {
-        Ok(result) => result.map(Chunk::File),
-        Err(_) => Err(DiskError::new("read", &path)(io::Error::other("the reader thread has stopped")).into()),
-    }
+    let progress = partition.progress();
+    let range = Box::pin(progress.read(read)).await?.map_err(|error| error.take_offline(partition, cuts))?;
+    Ok(Chunk::File(progress.readers.unless_stuck(range)))
 }
 
 /// The range as it is sent, if it needs no check. `just_written`: it ends at the log's end and was appended moments ago.
@@ -100,7 +100,10 @@ fn at_once(range: &FileRange, just_written: bool, check: &RangeCheck) -> Option<
         return Some(Chunk::Bytes(bytes));
     }
     let descriptor = range.source.descriptor()?;
-    if !just_written && !check.is_warm(range.len) {
+    // On a network volume, even the attempt to read without waiting may block.
+    let is_local = || disk::without_waiting(|| range.source.descriptor()).is_some();
+    let is_trusted = just_written && (range.len >= READ_BELOW_BYTES || is_local());
+    if !is_trusted && !check.is_warm(range.len) {
         return None;
     }
     if range.len >= READ_BELOW_BYTES {

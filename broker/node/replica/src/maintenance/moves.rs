@@ -73,10 +73,11 @@ impl Copiers {
                     );
                 }
                 self.blame(&wanted, error);
-                replicas.give_up(&wanted);
+                env::blocking(|| replicas.give_up(&wanted));
             }
         }
-        replicas.copier_ended(&wanted);
+        // Another thread may hold the move's lock while it waits for the disk.
+        env::blocking(|| replicas.copier_ended(&wanted));
     }
 
     async fn copy(self: &Arc<Self>, wanted: &Arc<Move>, mut future: FutureLog) -> Result<(), MoveError> {

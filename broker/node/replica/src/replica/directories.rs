@@ -3,6 +3,7 @@
 mod aside;
 mod checkpoints;
 mod closed_logs;
+mod space;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,12 +13,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use milena_metadata::MetadataImage;
 use milena_metrics::verification::Trouble;
 use milena_protocol::{Offset, TopicPartition};
-use milena_storage::disk::Space;
 use milena_storage::env::Env;
 use milena_storage::error::DiskError;
 use milena_storage::log_dir::{LoadLog, MetaProperties, OffsetCheckpoint, PartitionDir, least_loaded};
 use milena_storage::{FutureLog, Log, LogDir, RecoveryReport, StorageError};
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::committer::Committer;
@@ -51,6 +52,8 @@ pub struct Directory {
     cordoned: AtomicBool,
     /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
     unopened: Mutex<BTreeSet<TopicPartition>>,
+    /// Admits one query of the disk's size.
+    space_query: Arc<Semaphore>,
     /// `None` after a clean close, and if it could not be used at the start.
     dir: RwLock<Option<LogDir>>,
 }
@@ -167,6 +170,7 @@ impl Directories {
                     has_new_aside: AtomicBool::new(true),
                     cordoned: AtomicBool::new(false),
                     unopened: Mutex::default(),
+                    space_query: Arc::new(Semaphore::new(1)),
                     dir: RwLock::new(dir),
                 })
             })
@@ -535,11 +539,6 @@ impl Directories {
             high_watermark: 0,
             has_lost_batches: report.bytes_set_aside + report.bytes_without_room > 0,
         })
-    }
-
-    /// Room on the disk of a log dir; `None` if it cannot be told.
-    pub fn space(&self, log_dir: usize) -> Option<Space> {
-        self.with(log_dir, LogDir::space).and_then(Result::ok)
     }
 
     /// Ends the committers, which sync what is still asked for.

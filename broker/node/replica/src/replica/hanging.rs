@@ -1,4 +1,4 @@
-//! Log dirs that hang: a write, or a sync that an acknowledgement waits for, blocks without an error.
+//! Log dirs that hang: a write, or a sync or seek that an acknowledgement waits for, blocks without an error.
 //!
 //! Such a log dir is not offline. Its replicas leave the in-sync replicas wherever others remain (`placement`), it takes no new
 //! partitions, and changes of the metadata do not wait for it (`catching_up`). All that ends when the disk answers again.
@@ -12,12 +12,15 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::sleep;
 
 use super::Replicas;
+use crate::readers::{Readers, Unresponsive};
 
 /// Maximum time between two looks at the log dirs, and the minimum number of looks until one hangs.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOKS_MIN: u32 = 4;
-/// Threads that may wait for one log dir on behalf of tasks. The runtime has 512 for all purposes.
+/// Threads that may write to one log dir on behalf of tasks. The runtime has 512 for all purposes.
 const THREADS_MAX: usize = 32;
+/// How long a read of a hanging log dir may take. Some volumes block only writes.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The work that one log dir has to do, and whether it hangs.
 #[derive(Debug)]
@@ -26,6 +29,8 @@ pub struct Progress {
     writes: [AtomicU32; 2],
     open_group: AtomicUsize,
     threads: Semaphore,
+    /// Apart from `threads`, so that a write never waits for cold reads.
+    pub(crate) readers: Arc<Readers>,
     hangs: AtomicBool,
     has_begun_to_hang: Notify,
 }
@@ -46,6 +51,7 @@ impl Default for Progress {
             writes: Default::default(),
             open_group: AtomicUsize::new(0),
             threads: Semaphore::new(THREADS_MAX),
+            readers: Arc::default(),
             hangs: AtomicBool::new(false),
             has_begun_to_hang: Notify::new(),
         }
@@ -59,7 +65,7 @@ impl Progress {
     }
 
     /// Waits until the log dir hangs. Cancel-safe.
-    pub(super) async fn hanging(&self) {
+    pub async fn hanging(&self) {
         let mut begun = pin!(self.has_begun_to_hang.notified());
         begun.as_mut().enable();
         if !self.hangs() {
@@ -79,6 +85,22 @@ impl Progress {
         match self.threads.try_acquire() {
             Ok(permit) => permit,
             Err(_) => self.threads.acquire().await.expect("the semaphore is never closed"),
+        }
+    }
+
+    /// Runs `read` on another thread. The wait for it ends when the log dir hangs. Cancel-safe.
+    ///
+    /// # Errors
+    /// The log dir does not respond.
+    pub async fn read<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Unresponsive> {
+        let gives_up = async {
+            self.hanging().await;
+            sleep(READ_TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            result = self.readers.run(read) => result,
+            () = gives_up => Err(self.readers.give_up()),
         }
     }
 
@@ -138,8 +160,8 @@ pub async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch:
             if hangs {
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "Log dir {path} is not responding: a write or sync has been blocked for {} ms. Other in-sync \
-                     replicas take over its partitions until the write or sync completes. Check the disk",
+                    "Log dir {path} is not responding: a disk operation has been blocked for {} ms. Other in-sync \
+                     replicas take over its partitions until the operation completes. Check the disk",
                     patience.as_millis()
                 );
                 progress.has_begun_to_hang.notify_waiters();

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_protocol::{Timestamp, TopicPartition};
 use milena_storage::log_dir::PartitionDir;
 use milena_storage::{FutureLog, FutureReplica, MoveError, Moved, Reason, ScheduledDeletion};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::Replicas;
@@ -20,6 +22,8 @@ use super::partition::{Partition, Refusal};
 const DIR_NAME_BYTES_MAX: usize = 255;
 /// What `.<32 hex digits>-future` adds to a partition's name.
 const FUTURE_SUFFIX_BYTES: usize = 40;
+/// How long a request waits for earlier ones, whose disk may hang.
+const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Key = (Uuid, i32);
 
@@ -35,7 +39,7 @@ pub enum AlterLogDirError {
     /// It takes no new partitions (KIP-1066).
     #[error("the log dir is cordoned")]
     Cordoned,
-    /// It has failed, or the copy cannot be made there.
+    /// It has failed or hangs, or the copy cannot be made there.
     #[error("the log dir is offline")]
     Offline,
     /// The partition is not here, or not yet.
@@ -48,7 +52,7 @@ pub enum AlterLogDirError {
 pub struct Moves {
     all: Mutex<BTreeMap<Key, Arc<Move>>>,
     /// One request after the other decides where partitions go.
-    altering: Mutex<()>,
+    altering: tokio::sync::Mutex<()>,
     begun: Notify,
 }
 
@@ -127,11 +131,11 @@ impl Replicas {
         &self.moves
     }
 
-    /// Lets a partition lie in this log dir: begins a move, or gives one up that goes elsewhere. Blocks for the disk.
+    /// Lets a partition lie in this log dir: begins a move, or gives one up that goes elsewhere.
     ///
     /// # Errors
     /// [`AlterLogDirError`]. A partition that is not here yet is created there.
-    pub fn alter_log_dir(&self, name: &TopicPartition, log_dir: &str) -> Result<(), AlterLogDirError> {
+    pub async fn alter_log_dir(&self, name: &TopicPartition, log_dir: &str) -> Result<(), AlterLogDirError> {
         if name.to_string().len() + FUTURE_SUFFIX_BYTES > DIR_NAME_BYTES_MAX {
             return Err(AlterLogDirError::NameTooLong);
         }
@@ -144,10 +148,21 @@ impl Replicas {
         if directories.get(target).is_cordoned() {
             return Err(AlterLogDirError::Cordoned);
         }
-        let _one_at_a_time = self.moves.altering.lock();
+
+        let progress = &directories.get(target).health.progress;
+        let _one_at_a_time = tokio::select! {
+            biased;
+            () = progress.hanging() => return Err(AlterLogDirError::Offline),
+            turn = timeout(TURN_TIMEOUT, self.moves.altering.lock()) => turn.map_err(|_| AlterLogDirError::Offline)?,
+        };
+        crate::env::blocking(|| self.move_to(name, target))
+    }
+
+    /// Blocks for the disks.
+    fn move_to(&self, name: &TopicPartition, target: usize) -> Result<(), AlterLogDirError> {
         let partition = match self.by_name(name) {
             Err(error @ (Refusal::NotLeader | Refusal::Deleted)) => {
-                directories.wish(name, target);
+                self.directories.wish(name, target);
                 return Err(error.into());
             }
             partition => partition?,
@@ -163,6 +178,7 @@ impl Replicas {
         if partition.log_dir() == target {
             return Ok(());
         }
+        let _write = self.directories.get(target).health.progress.begin_write();
         self.begin_move(partition, target, Uuid::from_u128(rand::random())).ok_or(AlterLogDirError::Offline)
     }
 

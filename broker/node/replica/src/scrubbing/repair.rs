@@ -360,8 +360,8 @@ impl Scrubber {
     }
 
     /// Fails unless the disk has space for so many more bytes.
-    fn check_space(&self, target: &Target, bytes: u64) -> Result<(), Failure> {
-        let space = crate::env::blocking(|| self.node.replicas.directories().space(target.log_dir));
+    async fn check_space(&self, target: &Target, bytes: u64) -> Result<(), Failure> {
+        let space = self.node.replicas.directories().space(target.log_dir).await;
         space.map_or(Ok(()), |it| check_space(bytes, it.total_bytes, it.usable_bytes)).map_err(Failure::cheap)
     }
 

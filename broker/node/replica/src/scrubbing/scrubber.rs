@@ -38,6 +38,8 @@ pub struct Scrubber {
     pub(super) records: Mutex<BTreeMap<Place, Record>>,
     /// The hash of the note as it was last read or written.
     pub(super) noted: Mutex<u64>,
+    /// Lets only one thread wait for the files with the integrity of the replicas.
+    storing: Arc<tokio::sync::Mutex<()>>,
     pub(super) repairs: Repairs,
     /// The old logs whose check has not succeeded yet.
     pub(super) unverified: Mutex<BTreeMap<PathBuf, Trouble>>,
@@ -56,6 +58,7 @@ impl Scrubber {
             recoveries: Jobs::new(),
             records: Mutex::default(),
             noted: Mutex::default(),
+            storing: Arc::default(),
             repairs: Repairs::default(),
             unverified: Mutex::default(),
             stopping: watch::Sender::new(false),
@@ -77,7 +80,12 @@ impl Scrubber {
 
     pub(super) async fn store_integrity(&self) -> bool {
         let replicas = Arc::clone(&self.node.replicas);
-        crate::env::spawn_blocking(move || replicas.store_integrity()).await.unwrap_or(false)
+        let turn = Arc::clone(&self.storing).lock_owned().await;
+        let store = move || {
+            let _turn = turn;
+            replicas.store_integrity()
+        };
+        crate::env::spawn_blocking(store).await.unwrap_or(false)
     }
 
     pub(super) fn is_enabled(&self) -> bool {

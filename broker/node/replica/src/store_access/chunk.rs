@@ -133,15 +133,13 @@ impl CachedChunk {
         Ok((len >= first.len()).then_some((range, end)))
     }
 
-    /// Checks a planned range on another thread, which also brings it into the page cache.
+    /// Checks a planned range, which also brings it into the page cache. Blocks.
     ///
     /// # Errors
     /// The file cannot be read, or has changed.
-    pub async fn check(self: Arc<Self>, range: &FileRange) -> Result<(), TierError> {
+    pub fn check(&self, range: &FileRange) -> Result<(), TierError> {
         let bytes = range.position as usize..range.position as usize + range.len;
-        crate::env::spawn_blocking(move || self.read(self.spans.covering(bytes)).map(drop))
-            .await
-            .map_err(TierError::local)?
+        self.read(self.spans.covering(bytes)).map(drop)
     }
 
     /// All its bytes, checked. Blocks.
@@ -186,8 +184,8 @@ mod tests {
     use super::*;
 
     /// KAFKA-15511: a damaged file of the cache failed every later read.
-    #[tokio::test]
-    async fn a_chunk_whose_file_has_changed_is_not_sent_and_asks_for_a_new_download() {
+    #[test]
+    fn a_chunk_whose_file_has_changed_is_not_sent_and_asks_for_a_new_download() {
         let mut batch = BatchBuilder::new();
         batch.append(0, None, Some(b"value"), []);
         let bytes = batch.build().unwrap().freeze();
@@ -195,8 +193,8 @@ mod tests {
         let keep = || files.keep(ObjectId::default().object(Kind::Chunk(0)), bytes.clone(), false);
         assert!(keep().is_on_disk() && keep().bytes().unwrap() == bytes);
 
-        let changed = Arc::new(CachedChunk { source: Arc::new(InMemory(vec![0; bytes.len()].into())), ..keep() });
+        let changed = CachedChunk { source: Arc::new(InMemory(vec![0; bytes.len()].into())), ..keep() };
         let (range, _) = changed.plan(0, 1, true).unwrap().unwrap();
-        assert!(Arc::clone(&changed).check(&range).await.is_err() && changed.is_damaged());
+        assert!(changed.check(&range).is_err() && changed.is_damaged());
     }
 }

@@ -190,7 +190,7 @@ impl Remote {
                 let _reader = self.readers.enter(|| self.live.settings().remote_log_reader_threads).await;
                 let search =
                     move || first_record_in(&chunk.bytes()?, &chunk.path(), timestamp, start).map_err(TierError::local);
-                if let Some(found) = crate::env::spawn_blocking(search).await.map_err(TierError::local)?? {
+                if let Some(found) = self.cache_readers.run(search).await.map_err(TierError::local)?? {
                     return Ok(Some(found));
                 }
             }
@@ -206,7 +206,7 @@ impl Remote {
         let index = self.index(place, first).await?;
         let number = index.chunk_of(start);
         let chunk = self.chunk(place, first, number, false).await?;
-        let bytes = crate::env::spawn_blocking(move || chunk.bytes()).await.map_err(TierError::local)??;
+        let bytes = self.cache_readers.run(move || chunk.bytes()).await.map_err(TierError::local)??;
 
         let of_batches = batch_headers(&bytes).filter(|it| it.last_offset() >= start).map(|it| it.max_timestamp);
         let of_chunks = index.chunks.iter().skip(number as usize + 1).map(|it| it.max_timestamp);

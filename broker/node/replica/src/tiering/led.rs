@@ -174,8 +174,7 @@ impl Led {
         &self,
         read: impl FnOnce(&LogReader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, PartitionError> {
-        let partition = Arc::clone(&self.partition);
-        crate::env::spawn_blocking(move || partition.read(read)).await.map_err(|_| Refusal::Offline)?
+        self.partition.read_on_thread(read).await
     }
 
     /// The committed catalog. A lost one counts as empty once all its records are deleted, so that uploads can go on.

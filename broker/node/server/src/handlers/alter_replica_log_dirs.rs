@@ -19,7 +19,7 @@ use super::support::errors::code_of_refusal;
 use super::support::permission::OnCluster;
 use super::support::wire::topic_name;
 
-pub(super) fn handle(
+pub(super) async fn handle(
     context: &Context<'_>,
     request: AlterReplicaLogDirsRequest,
     alter: OnCluster,
@@ -32,23 +32,21 @@ pub(super) fn handle(
             wanted.entry(&topic.name).or_default().extend(topic.partitions.iter().map(|index| (*index, &*dir.path)));
         }
     }
-    let results = milena_replica::env::blocking(|| {
-        let of_topic = |(topic, partitions): (&str, BTreeMap<i32, &str>)| {
-            let rows = partitions.into_iter().map(|(index, path)| {
-                let row = AlterReplicaLogDirPartitionResult::default().with_partition_index(index);
-                if let Err(error) = allowed {
-                    return row.with_error_code(error.code());
-                }
-                match context.node.replicas.alter_log_dir(&TopicPartition::new(topic, index), path) {
-                    Ok(()) => row,
-                    Err(error) => row.with_error_code(code(&error).code()),
-                }
-            });
-            let result = AlterReplicaLogDirTopicResult::default().with_topic_name(topic_name(topic));
-            result.with_partitions(rows.collect())
-        };
-        wanted.into_iter().map(of_topic).collect()
-    });
+
+    let mut results = Vec::with_capacity(wanted.len());
+    for (topic, partitions) in wanted {
+        let mut rows = Vec::with_capacity(partitions.len());
+        for (index, path) in partitions {
+            let name = TopicPartition::new(topic, index);
+            let altered = match allowed {
+                Ok(()) => context.node.replicas.alter_log_dir(&name, path).await.map_err(|error| code(&error)),
+                denied => denied,
+            };
+            let row = AlterReplicaLogDirPartitionResult::default().with_partition_index(index);
+            rows.push(row.with_error_code(altered.err().map_or(0, |error| error.code())));
+        }
+        results.push(AlterReplicaLogDirTopicResult::default().with_topic_name(topic_name(topic)).with_partitions(rows));
+    }
     AlterReplicaLogDirsResponse::default().with_results(results)
 }
 

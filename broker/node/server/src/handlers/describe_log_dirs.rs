@@ -1,11 +1,13 @@
 //! DescribeLogDirs (key 35): where the partitions of this broker lie and how large they are.
 //!
 //! Versions 0-5: v2 flexible, v4 total and usable bytes (KIP-827), v5 cordoned dirs (KIP-1066). Topics
-//! null means all, an empty list none; what is unknown is left out. Source: `ReplicaManager.describeLogDirs`.
+//! null means all, an empty list none; what is unknown is left out. A disk that hangs has the sizes -1.
+//! Source: `ReplicaManager.describeLogDirs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, DescribeLogDirsResponse,
@@ -24,7 +26,7 @@ type Row = (Arc<str>, DescribeLogDirsPartition);
 /// First version that tells the size of the disk.
 const SPACE: i16 = 4;
 
-pub(super) fn handle(
+pub(super) async fn handle(
     context: &Context<'_>,
     request: DescribeLogDirsRequest,
     describe: OnCluster,
@@ -33,6 +35,9 @@ pub(super) fn handle(
         return DescribeLogDirsResponse::default().with_error_code(error.code());
     }
     let replicas = &context.node.replicas;
+    let asked = if context.version >= SPACE { replicas.directories().len() } else { 0 };
+    let spaces = join_all((0..asked).map(|log_dir| replicas.directories().space(log_dir))).await;
+
     let wanted = wanted(&request);
     let is_wanted = |partition: &Partition| {
         let name = &partition.topic_partition;
@@ -51,7 +56,7 @@ pub(super) fn handle(
             result.error_code = ResponseError::KafkaStorageError.code();
         } else {
             result.topics = topics(rows.get(&index).into_iter().flatten());
-            if let Some(space) = replicas.directories().space(index).filter(|_| context.version >= SPACE) {
+            if let Some(Some(space)) = spaces.get(index) {
                 result.total_bytes = space.total_bytes as i64;
                 result.usable_bytes = space.usable_bytes as i64;
             }

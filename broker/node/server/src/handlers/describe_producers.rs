@@ -58,7 +58,12 @@ async fn describe(
         return Err((ResponseError::UnknownTopicOrPartition, Some(UNKNOWN_TOPIC.to_owned())));
     }
     let partition = partition_by_name(context, image, topic, index).map_err(|error| (error, None))?;
-    let producers = partition.with_log(|log| log.active_producers()).await;
+    // A blocked write holds the append lock, and the request's other partitions wait for this one.
+    let producers = tokio::select! {
+        biased;
+        producers = partition.with_log(|log| log.active_producers()) => producers,
+        () = partition.progress().hanging() => return Err((ResponseError::KafkaStorageError, None)),
+    };
     let states = producers.into_iter().map(|producer| {
         ProducerState::default()
             .with_producer_id(ProducerId(producer.producer_id))

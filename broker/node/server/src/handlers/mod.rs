@@ -226,8 +226,8 @@ apis! {
     DeleteAcls 0..=3 => delete_acls (raw async) [Alter OnCluster];
     DescribeConfigs 0..=4 => describe_configs (message) [DescribeConfigs OnTopic, DescribeConfigs OnGroup, DescribeConfigs OnCluster];
     AlterConfigs 0..=2 => alter_configs (message async) [AlterConfigs OnTopic, AlterConfigs OnGroup, AlterConfigs OnCluster];
-    AlterReplicaLogDirs 0..=2 => alter_replica_log_dirs (message) [Alter OnCluster];
-    DescribeLogDirs 0..=5 => describe_log_dirs (message) [Describe OnCluster];
+    AlterReplicaLogDirs 0..=2 => alter_replica_log_dirs (message async) [Alter OnCluster];
+    DescribeLogDirs 0..=5 => describe_log_dirs (message async) [Describe OnCluster];
     SaslAuthenticate 0..=2 => sasl_authenticate (message) [];
     CreatePartitions 0..=3 => create_partitions (message async) [Alter OnTopic];
     CreateDelegationToken 0..=3 => create_delegation_token (message async) [CreateTokens OnUser];

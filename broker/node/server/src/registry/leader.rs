@@ -77,7 +77,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(An
         min_one_batch: true,
         now: node.now(),
     };
-    let fetched = match partition.fetch(spec) {
+    let fetched = match partition.fetch(spec).await {
         Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) if from.is_some() => {
             return Ok((Answer::Diverged, Bytes::new()));
         }

@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use milena_protocol::record_batch::{BATCH_HEADER_BYTES, BatchError};
 use milena_protocol::{BatchHeader, FileRange, Offset};
+use milena_replica::readers::Unresponsive;
+use milena_replica::replica::partition::Partition;
 use milena_share::Batch;
 use milena_storage::{AbortedTransaction, disk};
 
@@ -23,17 +25,22 @@ pub(super) struct Batches {
 impl Batches {
     /// Finds the batches with the `wanted` offsets. A gap before the first one does not count against these.
     /// The search ends at bytes that cannot be read or are no batch: the check of the range reports them.
-    pub(super) async fn find(range: &FileRange, wanted: Range<Offset>, aborted: Vec<AbortedTransaction>) -> Self {
+    pub(super) async fn find(
+        partition: &Partition,
+        range: &FileRange,
+        wanted: Range<Offset>,
+        aborted: Vec<AbortedTransaction>,
+    ) -> Result<Self, Unresponsive> {
         let mut found = Self::default();
         if disk::without_waiting(|| found.read(range, &wanted, &aborted)).is_some() {
-            return found;
+            return Ok(found);
         }
         let range = range.clone();
-        let from_device = milena_replica::env::spawn_blocking(move || {
+        let from_device = partition.progress().read(move || {
             found.read(&range, &wanted, &aborted);
             found
         });
-        from_device.await.unwrap_or_default()
+        Box::pin(from_device).await
     }
 
     /// The bytes of all batches.
@@ -126,35 +133,37 @@ mod tests {
         batch.to_vec()
     }
 
-    async fn find(bytes: &[u8], wanted: Range<Offset>) -> Batches {
+    fn find(bytes: &[u8], wanted: Range<Offset>) -> Batches {
         let range = FileRange { source: Arc::new(InMemory(bytes.to_vec())), position: 0, len: bytes.len() };
-        Batches::find(&range, wanted, Vec::new()).await
+        let mut found = Batches::default();
+        found.read(&range, &wanted, &[]);
+        found
     }
 
     fn starts(found: &Batches) -> Vec<Offset> {
         found.batches.iter().map(|batch| batch.offsets.start).collect()
     }
 
-    #[tokio::test]
-    async fn finds_the_whole_batches_with_the_wanted_offsets() {
+    #[test]
+    fn finds_the_whole_batches_with_the_wanted_offsets() {
         let batches: Vec<_> =
             (100..1100).map(|offset| batch(offset, if offset % 400 == 0 { 40_000 } else { 9 })).collect();
         let (log, size) = (batches.concat(), batches[0].len());
-        assert_eq!(starts(&find(&log, 100..103).await), [100, 101, 102]);
-        assert_eq!(starts(&find(&log, 50..52).await), [100, 101]);
-        assert_eq!(find(&log, 100..Offset::MAX).await.bytes(), log.len());
-        assert_eq!(find(&log, 100..110).await.bytes_of(102, 104), 2 * size..5 * size);
+        assert_eq!(starts(&find(&log, 100..103)), [100, 101, 102]);
+        assert_eq!(starts(&find(&log, 50..52)), [100, 101]);
+        assert_eq!(find(&log, 100..Offset::MAX).bytes(), log.len());
+        assert_eq!(find(&log, 100..110).bytes_of(102, 104), 2 * size..5 * size);
         for cut in 2 * size..3 * size {
-            assert_eq!(starts(&find(&log[..cut], 100..200).await), [100, 101], "{cut} bytes");
+            assert_eq!(starts(&find(&log[..cut], 100..200)), [100, 101], "{cut} bytes");
         }
     }
 
-    #[tokio::test]
-    async fn an_old_message_covers_the_offsets_since_the_one_before() {
+    #[test]
+    fn an_old_message_covers_the_offsets_since_the_one_before() {
         let mut messages = MessageSetBuilder::new(Magic::V1);
         messages.append(3, 0, None, None);
         messages.append(7, 0, None, None);
-        let found = find(&[&messages.build().unwrap()[..], &batch(8, 1), &batch(2, 1)].concat(), 2..20).await;
+        let found = find(&[&messages.build().unwrap()[..], &batch(8, 1), &batch(2, 1)].concat(), 2..20);
         assert_eq!(starts(&found), [2, 4, 8]);
     }
 }

@@ -170,14 +170,14 @@ impl DeadLetterTopics {
                 min_one_batch: true,
                 now: self.node.now(),
             };
-            let mut fetched = match partition.fetch(spec) {
+            let mut fetched = match partition.fetch(spec).await {
                 Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => {
                     return Ok(Source::NothingBelow(partition.log_start_offset().max(first + 1)));
                 }
                 fetched => fetched?,
             };
             if let Some(mut local) = fetched.found.take_local() {
-                let found = Batches::find(&local.range, offsets, Vec::new()).await;
+                let found = Batches::find(partition, &local.range, offsets, Vec::new()).await?;
                 if !found.batches.is_empty() {
                     local.range.len = found.bytes();
                 }

@@ -180,7 +180,7 @@ impl Fetch<'_> {
         if self.min_bytes > 1
             && !is_last
             && !has_news
-            && let missing_bytes @ 1.. = self.missing_bytes(&open)
+            && let missing_bytes @ 1.. = Box::pin(self.missing_bytes(&open)).await
         {
             return Some(missing_bytes);
         }
@@ -242,7 +242,7 @@ impl Fetch<'_> {
         Ok(window.wanted(&self.ask, self.config).map(|wanted| (partition, window, wanted.start)))
     }
 
-    fn missing_bytes(&self, open: &[Open<'_>]) -> i64 {
+    async fn missing_bytes(&self, open: &[Open<'_>]) -> i64 {
         let wanted = |one: &Open<'_>| Wanted {
             topic: TopicKey::Id(one.row.key.topic_id),
             partition: one.row.key.partition,
@@ -264,7 +264,7 @@ impl Fetch<'_> {
             wait: self.wait,
             host: self.shares.replicas.host(),
         };
-        read.missing_bytes(&wanted.iter().collect::<Vec<_>>())
+        read.missing_bytes(&wanted.iter().collect::<Vec<_>>()).await
     }
 
     /// Reads what the window wants, and acquires records of it.
@@ -276,7 +276,7 @@ impl Fetch<'_> {
         spec: FetchSpec,
     ) -> Result<(Delivered, Stored), PartitionError> {
         let Some(wanted) = window.wanted(ask, self.config) else { return Ok(Default::default()) };
-        let mut fetched = match partition.fetch(FetchSpec { fetch_offset: wanted.start, ..spec }) {
+        let mut fetched = match partition.fetch(FetchSpec { fetch_offset: wanted.start, ..spec }).await {
             Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => {
                 // A lower offset means that the log start offset has just moved, which wakes the fetch.
                 if wanted.start >= partition.log_start_offset() {
@@ -295,7 +295,7 @@ impl Fetch<'_> {
         };
         let Some(mut local) = fetched.found.take_local() else { return Ok(Default::default()) };
 
-        let found = Batches::find(&local.range, wanted.clone(), fetched.aborted.unwrap_or_default()).await;
+        let found = Batches::find(partition, &local.range, wanted.clone(), fetched.aborted.unwrap_or_default()).await?;
         if found.batches.is_empty() {
             let (path, position, cuts) = (local.check.path(), local.range.position, local.cuts);
             checked(partition, local).await?;

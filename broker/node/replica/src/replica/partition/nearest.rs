@@ -18,7 +18,7 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::fetch`]. A follower answers `OffsetNotAvailable` for what it does not have yet.
-    pub fn fetch_from_replica(
+    pub async fn fetch_from_replica(
         &self,
         spec: FetchSpec,
         client: Option<&ClientMetadata<'_>>,
@@ -37,7 +37,7 @@ impl Partition {
         } else if spec.fetch_offset > self.reader.log_end_offset() {
             return Err(Refusal::OffsetNotAvailable.into());
         }
-        self.read_for_consumer(&published, spec)
+        self.read_for_consumer(&published, spec).await
     }
 
     /// A consumer waits for records here, for `max_wait_ms` at most. A follower's leader hears that it has readers.

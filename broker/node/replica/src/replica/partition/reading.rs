@@ -12,6 +12,8 @@ use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
 use super::{Partition, PartitionError, Published, Refusal};
+use crate::env;
+use crate::readers::Unresponsive;
 use crate::store_access::CachedChunk;
 
 /// Whose records a reader sees.
@@ -102,9 +104,15 @@ impl Check {
     /// Names their file in a message.
     pub fn path(&self) -> PathBuf {
         match self {
-            Self::Log(check) => check.path(),
+            Self::Log(check) => without_waiting(|| check.path()),
             Self::Tier(chunk) => chunk.path(),
         }
+    }
+}
+
+impl From<Unresponsive> for PartitionError {
+    fn from(_: Unresponsive) -> Self {
+        Refusal::Offline.into()
     }
 }
 
@@ -154,11 +162,11 @@ impl Found {
 }
 
 impl Partition {
-    /// Plans a read of a partition that this broker leads. Never takes the append lock, but may [seek](Partition::seek).
-    pub fn fetch(&self, spec: FetchSpec) -> Result<Fetched, PartitionError> {
+    /// Plans a read of a partition that this broker leads. Never takes the append lock, but may wait for the disk.
+    pub async fn fetch(&self, spec: FetchSpec) -> Result<Fetched, PartitionError> {
         let published = self.published();
         published.check_leader(spec.current_leader_epoch)?;
-        self.read_for_consumer(&published, spec)
+        self.read_for_consumer(&published, spec).await
     }
 
     /// An answer without records.
@@ -174,12 +182,24 @@ impl Partition {
     }
 
     /// Plans a read of what is committed, as far as this replica knows.
-    pub(super) fn read_for_consumer(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
-        let local = self.read_locally(published, spec);
-        if self.host.has_tiers() { self.with_tier(local, published, spec) } else { local }
+    pub(super) async fn read_for_consumer(
+        &self,
+        published: &Published,
+        spec: FetchSpec,
+    ) -> Result<Fetched, PartitionError> {
+        let local = self.read_locally(published, spec).await;
+        if !self.host.has_tiers() {
+            return local;
+        }
+        let may_read_cache = spec.fetch_offset < self.reader.log_start_offset() && self.tier().is_some();
+        if may_read_cache && let Some(remote) = self.host.remote.get() {
+            let _turn = remote.cache_readers.turn().await?;
+            return env::blocking(|| self.with_tier(local, published, spec));
+        }
+        self.with_tier(local, published, spec)
     }
 
-    fn read_locally(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
+    async fn read_locally(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
         let (cuts, epoch, start) = (self.reader.cuts(), spec.last_fetched_epoch, spec.fetch_offset);
         let bounds = self.reader.bounds(published.high_watermark, epoch);
         // Out of range, a consumer would skip records that may come back.
@@ -202,13 +222,13 @@ impl Partition {
 
         let plan = if spec.isolation == Isolation::ReadCommitted {
             let (plan, aborted) =
-                self.seek(|reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch))?;
+                self.look_up(move |reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch)).await?;
             // Kafka sends null with a first batch that exceeds a positive limit.
             let is_too_large = plan.is_empty() && (1..plan.first_batch_bytes).contains(&max_bytes);
             fetched.aborted = (!is_too_large).then_some(aborted);
             plan
         } else {
-            self.seek(|reader| reader.read(start, max_bytes, upper_bound, min_one_batch))?
+            self.look_up(move |reader| reader.read(start, max_bytes, upper_bound, min_one_batch)).await?
         };
         fetched.found = Self::found(plan, cuts, max_bytes, spec.now);
         Ok(fetched)
@@ -221,13 +241,57 @@ impl Partition {
         read(&self.reader).map_err(|error| self.on_read_error(error, cuts))
     }
 
-    /// The same for a search on a thread of the runtime. If it needs the device, it runs again where the runtime can replace the
-    /// thread. Later searches of the task need no further hand-over until it yields. Hold no blocking lock that others need.
-    pub fn seek<T>(&self, seek: impl Fn(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
-        self.read(|reader| match without_waiting(|| seek(reader)) {
-            Err(error) if error.would_block() => crate::env::blocking(|| seek(reader)),
-            result => result,
+    /// The same on one of the log dir's threads for reads. Cancel-safe.
+    pub(crate) async fn read_on_thread<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&LogReader) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, PartitionError> {
+        let (cuts, reader) = (self.reader.cuts(), self.shared_reader());
+        self.progress().read(move || read(&reader)).await?.map_err(|error| self.on_read_error(error, cuts))
+    }
+
+    /// The same for a long search. It keeps the task busy, so the searches of one request run one after the other.
+    pub async fn search<T>(
+        &self,
+        search: impl FnOnce(&LogReader) -> Result<T, ReadError>,
+    ) -> Result<T, PartitionError> {
+        let _turn = self.progress().readers.turn().await?;
+        env::blocking(|| self.read(search))
+    }
+
+    /// The same for a consumer's seek. It needs another thread only if it needs the device. Cancel-safe.
+    pub(crate) async fn look_up<T: Send + 'static>(
+        &self,
+        seek: impl Fn(&LogReader) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, PartitionError> {
+        if let Some(found) = self.seek_in_memory(&seek) {
+            return found;
+        }
+        Box::pin(self.read_on_thread(seek)).await
+    }
+
+    /// The same for replication, which may hold the append lock. If the seek needs the device, it runs again where the runtime can
+    /// replace the thread. Acknowledgements wait for it, so it counts as a write does when the log dir is judged.
+    pub(super) fn seek<T>(&self, seek: impl Fn(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
+        self.seek_in_memory(&seek).unwrap_or_else(|| {
+            if self.progress().hangs() {
+                return Err(Unresponsive.into());
+            }
+            let _write = self.progress().begin_write();
+            env::blocking(|| self.read(seek))
         })
+    }
+
+    /// `None` if the seek needs the device.
+    fn seek_in_memory<T>(
+        &self,
+        seek: &impl Fn(&LogReader) -> Result<T, ReadError>,
+    ) -> Option<Result<T, PartitionError>> {
+        let cuts = self.reader.cuts();
+        match without_waiting(|| seek(&self.reader)) {
+            Err(error) if error.would_block() => None,
+            found => Some(found.map_err(|error| self.on_read_error(error, cuts))),
+        }
     }
 
     /// The bytes between two offsets. Returns `i32::MAX` if counting them would need the disk.
@@ -240,6 +304,7 @@ impl Partition {
         match error {
             ReadError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
             _ if self.reader.was_cut_since(cuts) => Refusal::NotLeader.into(),
+            _ if error.would_block() => Unresponsive.into(),
             ReadError::Disk(error) => self.on_read_failure(error),
             ReadError::Corrupt(error) => self.on_damage(&error),
             ReadError::Undecodable(error) => PartitionError::Storage(StorageError::Corrupt(error)),

@@ -50,7 +50,7 @@ impl Partition {
         self.reader.epoch_for_offset(offset).or_else(|| self.tier().and_then(of_tier)).unwrap_or(-1)
     }
 
-    fn remote(&self) -> Result<&Arc<Remote>, TierError> {
+    pub(crate) fn remote(&self) -> Result<&Arc<Remote>, TierError> {
         self.host
             .remote
             .get()
@@ -124,7 +124,7 @@ impl Partition {
         if let Some(found) = self.search_tier(timestamp, local_start).await? {
             return Ok(Some(found).filter(|found| found.offset < bound));
         }
-        let found = crate::env::blocking(|| self.read(|reader| reader.offset_for_timestamp(timestamp, bound)))?;
+        let found = self.search(|reader| reader.offset_for_timestamp(timestamp, bound)).await?;
         // An earlier record with this time may be among the lost ones.
         let may_be_lost = self.reader.lost_from().is_some() && found.is_some_and(|it| it.offset <= local_start);
         if may_be_lost || (self.reader.log_start_offset() > local_start && self.tier().is_some()) {
@@ -138,7 +138,7 @@ impl Partition {
     /// # Errors
     /// Those of the store and the disk.
     pub async fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, PartitionError> {
-        let local = crate::env::blocking(|| self.read(LogReader::max_timestamp_offset))?;
+        let local = self.search(LogReader::max_timestamp_offset).await?;
         let local_start = self.reader.log_start_offset();
         let to_beat = local.map_or(0, |local| local.timestamp);
         let may_have_it =

@@ -93,7 +93,7 @@ impl Scrubber {
     /// Replaces a corrupt compacted log by a copy of its own sound batches.
     async fn salvage(&self, target: &Target, integrity: &milena_integrity::Integrity) -> Result<String, Failure> {
         self.check_directory(target).await?;
-        self.check_space(target, target.reader.size_in_bytes())?;
+        self.check_space(target, target.reader.size_in_bytes()).await?;
         let reason = integrity.reason().unwrap_or_default();
         let end = match &target.partition {
             Some(partition) => {

@@ -163,7 +163,7 @@ impl Scrubber {
             partition.request_commit(Need::Sync);
         }
         if !sources.is_empty() {
-            self.check_space(target, self.bytes_of(target, &aim, sources).await)?;
+            self.check_space(target, self.bytes_of(target, &aim, sources).await).await?;
         }
 
         let (planned, reader, config) = (aim.clone(), Arc::clone(&target.reader), Arc::clone(&target.config));
@@ -230,7 +230,7 @@ impl Scrubber {
 
     /// Builds the new segments, and swaps them in. Returns false if no source has anything for a gap.
     async fn build(&self, target: &Target, mending: &Shared, aim: &Aim, sources: &[i32]) -> Result<bool, Failure> {
-        self.check_space(target, target.reader.bytes_of_segments(&aim.offsets()))?;
+        self.check_space(target, target.reader.bytes_of_segments(&aim.offsets())).await?;
         let mut piece: Option<Piece> = None;
         loop {
             let (shared, last) = (Arc::clone(mending), piece.take());
@@ -264,7 +264,7 @@ impl Scrubber {
             match self.ask_other(*broker, target.place, Ask::Piece(wanted.clone())).await {
                 Ok(Answer::Piece(piece)) if piece.end_offset > wanted.offsets.start => {
                     self.throttle(target.place, piece.batches.len()).await?;
-                    self.check_space(target, piece.batches.len() as u64)?;
+                    self.check_space(target, piece.batches.len() as u64).await?;
                     return Ok(Some(piece));
                 }
                 Ok(_) => {}

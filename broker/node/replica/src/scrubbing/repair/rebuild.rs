@@ -50,7 +50,7 @@ impl Scrubber {
         self.check_directory(target).await?;
         let hold = rand::random();
         let mut copying = Copying { scrubber: self, target, source, hold, copy: None, next_offset: 0, keys_end: 0 };
-        self.check_space(target, copying.status().await?.size_in_bytes)?;
+        self.check_space(target, copying.status().await?.size_in_bytes).await?;
         let blames_disk =
             self.host().integrity.of(target.place, |it| !it.corrupt.is_empty() || !it.lost_head.is_empty());
 
@@ -189,7 +189,7 @@ impl Copying<'_> {
                 _ => return Err(Failure::costly(format!("broker {} returned no batches", self.source))),
             };
             let (bytes, now) = (piece.batches.len(), scrubber.node.now());
-            scrubber.check_space(self.target, bytes as u64).map_err(|failure| Failure::costly(failure.reason))?;
+            scrubber.check_space(self.target, bytes as u64).await.map_err(|failure| Failure::costly(failure.reason))?;
             (self.next_offset, self.keys_end) = (piece.end_offset, piece.keys_end);
             self.change(move |copy| copy.append(&piece.batches, now).map_err(unfit)).await?;
 

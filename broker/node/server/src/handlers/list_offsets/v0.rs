@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
-use milena_protocol::legacy::list_offsets::{self, AnsweredPartition, AnsweredTopic, AskedPartition, AskedTopic};
+use milena_protocol::legacy::list_offsets::{self, AnsweredPartition, AnsweredTopic, AskedPartition};
 use milena_replica::replica::partition::{Partition, PartitionError};
 
 use super::{
@@ -35,25 +35,26 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     let doubtful = Doubtful::among(context, request.replica_id, rows.collect()).await;
     let image = context.node.image();
     let mut left = OFFSETS_MAX;
-    let mut row = |topic: &AskedTopic, asked: &AskedPartition| {
-        let found = if left == 0 {
-            Err(ResponseError::UnknownServerError)
-        } else {
-            let allowed = describe.check(context, &topic.name);
-            allowed.and_then(|()| find(context, &image, &topic.name, *asked, request.replica_id, &doubtful))
-        };
-        left = left.saturating_sub(found.as_ref().map_or(0, Vec::len));
-        let error_code = found.as_ref().err().map_or(0, ResponseError::code);
-        AnsweredPartition { index: asked.index, error_code, old_style_offsets: found.unwrap_or_default() }
-    };
-    let topics: Vec<AnsweredTopic> = request
-        .topics
-        .iter()
-        .map(|topic| AnsweredTopic {
-            name: topic.name.clone(),
-            partitions: topic.partitions.iter().map(|asked| row(topic, asked)).collect(),
-        })
-        .collect();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for asked in &topic.partitions {
+            let allowed =
+                if left == 0 { Err(ResponseError::UnknownServerError) } else { describe.check(context, &topic.name) };
+            let found = match allowed {
+                Ok(()) => find(context, &image, &topic.name, *asked, request.replica_id, &doubtful).await,
+                Err(error) => Err(error),
+            };
+            left = left.saturating_sub(found.as_ref().map_or(0, Vec::len));
+            let error_code = found.as_ref().err().map_or(0, ResponseError::code);
+            partitions.push(AnsweredPartition {
+                index: asked.index,
+                error_code,
+                old_style_offsets: found.unwrap_or_default(),
+            });
+        }
+        topics.push(AnsweredTopic { name: topic.name.clone(), partitions });
+    }
     let outcome = topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code).collect();
     encode_with(context.head(), 64, outcome, |frame| {
         list_offsets::encode_response(frame, &topics);
@@ -61,7 +62,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     })
 }
 
-fn find(
+async fn find(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
@@ -77,17 +78,17 @@ fn find(
     doubtful.check(&partition, asked.timestamp)?;
     // Kafka fails to make a list of fewer than no elements.
     let most = usize::try_from(asked.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
-    let look_up = || look_up(&partition, asked.timestamp, most, context.node.now()).map_err(|error| code_of(&error));
-    // The times of files are asked of the disk.
-    let offsets = if asked.timestamp < 0 { look_up()? } else { milena_replica::env::blocking(look_up)? };
+    let offsets =
+        look_up(&partition, asked.timestamp, most, context.node.now()).await.map_err(|error| code_of(&error))?;
     Ok(if replica_id == CONSUMER { visible(offsets, partition.high_watermark()) } else { offsets })
 }
 
-fn look_up(partition: &Partition, timestamp: i64, most: usize, now: i64) -> Result<Vec<i64>, PartitionError> {
+async fn look_up(partition: &Partition, timestamp: i64, most: usize, now: i64) -> Result<Vec<i64>, PartitionError> {
     let offsets = match timestamp {
         EARLIEST => vec![partition.log_start_offset(); most.min(1)],
         LATEST => partition.read(|reader| reader.segment_offsets_before(None, most, now))?,
-        timestamp => partition.read(|reader| reader.segment_offsets_before(Some(timestamp), most, now))?,
+        // The times of files are asked of the disk.
+        timestamp => partition.search(|reader| reader.segment_offsets_before(Some(timestamp), most, now)).await?,
     };
     Ok(offsets)
 }

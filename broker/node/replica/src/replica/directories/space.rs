@@ -1,0 +1,34 @@
+//! The size of a log dir's disk. The query blocks while a network volume is away.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_storage::disk::Space;
+use tokio::time::timeout;
+
+use super::Directories;
+use crate::env;
+
+/// How long a caller waits for the disk.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Directories {
+    /// Asks the disk of a log dir on another thread, one query at a time. `None` if it fails or does not respond. Cancel-safe.
+    pub async fn space(&self, log_dir: usize) -> Option<Space> {
+        let directory = &self.all[log_dir];
+        if directory.health.progress.hangs() && directory.space_query.available_permits() == 0 {
+            return None;
+        }
+
+        let query = async {
+            let turn = Arc::clone(&directory.space_query).acquire_owned().await.ok()?;
+            let all = self.shared();
+            let ask = move || {
+                let _turn = turn;
+                all[log_dir].dir.read().as_ref()?.space().ok()
+            };
+            env::spawn_blocking(ask).await.ok()?
+        };
+        timeout(SPACE_TIMEOUT, query).await.ok()?
+    }
+}
