@@ -83,7 +83,7 @@ impl Client {
         }
     }
 
-    fn try_to_receive_bytes(&mut self) -> io::Result<Bytes> {
+    pub(crate) fn try_to_receive_bytes(&mut self) -> io::Result<Bytes> {
         let mut length = [0; 4];
         self.socket.read_exact(&mut length)?;
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];

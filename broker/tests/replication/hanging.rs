@@ -1,7 +1,9 @@
 //! A broker whose disk blocks without an error. It runs in this process, as node 1 beside two others.
 
+mod aimed;
 mod disk;
 mod isolation;
+mod volumes;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
