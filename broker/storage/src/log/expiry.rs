@@ -134,6 +134,10 @@ impl Log {
             Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
                 return Ok(ExpiryStep::Done(expiry.deletion));
             }
+            // The caller must learn of the files that are renamed already.
+            Err(error) if error.is_out_of_descriptors() && !expiry.deletion.paths.is_empty() => {
+                return Ok(ExpiryStep::Done(expiry.deletion));
+            }
             Err(error) if error.is_out_of_descriptors() || !Arc::ptr_eq(&expiry.place, &self.place) => {
                 return Err(error.into());
             }

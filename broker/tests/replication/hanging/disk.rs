@@ -49,6 +49,11 @@ impl HangingDisk {
         self.0.0.lock().unwrap().threads_max
     }
 
+    /// The calls that are blocked now stay so until [`HangingDisk::resume`].
+    pub(super) fn let_new_calls_pass(&self) {
+        self.0.0.lock().unwrap().hanging = None;
+    }
+
     pub(super) fn resume(&self) {
         self.0.0.lock().unwrap().hanging = None;
         self.0.1.notify_all();

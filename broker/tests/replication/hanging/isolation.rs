@@ -18,6 +18,17 @@ impl Hanging {
         self.log_dir_of(name, 0).join(format!("{name}-0"))
     }
 
+    /// Gives node 1 the first records of many new partitions, and waits until twelve block in the sync of their topic id.
+    fn block_first_appends(&self, log_dir: &std::path::Path, partitions: i32) {
+        self.create("new", partitions, &[2, 1]);
+        (0..partitions).for_each(|index| drop(self.log_dir_of("new", index)));
+        self.disk.hang(log_dir, Calls::Syncs);
+        for index in 0..partitions {
+            until("the leader accepts", || (error_of(self.send(2, "new", index, 1)) == 0).then_some(()));
+        }
+        until("the syncs block", || (self.disk.blocked_threads_max() >= 12).then_some(()));
+    }
+
     /// Appends a record with a key and a value of this size. Returns the error code.
     fn append(&self, id: i32, topic: &str, acks: i16, bytes: usize) -> i16 {
         let mut batch = BatchBuilder::new();
@@ -117,6 +128,41 @@ fn after_one_slow_write_a_follower_with_one_log_dir_waits_for_no_further_write()
 
     node.disk.resume();
     node.until_served(2, "slow", 0);
+}
+
+/// The rows that waited for syncs took all turns, and each fetcher had turns of its own.
+#[test]
+fn many_blocked_syncs_of_a_follower_take_few_threads_and_delay_no_append() {
+    let node = Hanging::start_with(&format!("{NEVER_HANGS}num.replica.fetchers=4\n"));
+    node.create_with(TOPIC, &[2, 1], ("min.insync.replicas", "2"));
+    node.block_first_appends(&node.log_dir_of(TOPIC, 0), 200);
+
+    (0..2).for_each(|_| node.until_served(2, TOPIC, 0));
+    assert!(node.disk.blocked_threads_max() <= 16, "{} threads", node.disk.blocked_threads_max());
+}
+
+/// After the old replica's row, the fetcher asked for the old replica again, and never for the new one.
+#[test]
+fn a_replica_that_is_replaced_while_its_row_waits_is_fetched_again() {
+    let node = Hanging::start_with(&format!("{NEVER_HANGS}log.dirs=DIR\n"));
+    node.create_with("served", &[2, 1], ("min.insync.replicas", "2"));
+    node.create(TOPIC, 1, &[2, 1]);
+    let log_dir = node.log_dir_of(TOPIC, 0);
+    let log = log_dir.join(format!("{TOPIC}-0"));
+    node.block_first_appends(&log_dir, 20);
+    // Only the syncs that have begun stay blocked.
+    node.disk.let_new_calls_pass();
+    until("the leader accepts", || (error_of(node.send(2, TOPIC, 0, 1)) == 0).then_some(()));
+    (0..2).for_each(|_| node.until_served(2, "served", 0));
+
+    node.cluster.reassign(&[2]);
+    until("the log is removed", || (!log.exists()).then_some(()));
+    node.cluster.reassign(&[2, 1]);
+    until("the log is created", || log.exists().then_some(()));
+    (0..2).for_each(|_| node.until_served(2, "served", 0));
+
+    node.disk.resume();
+    node.cluster.until_in_sync(&[1, 2]);
 }
 
 /// The follower's whole request waited for the append lock of one partition.

@@ -189,14 +189,15 @@ impl Followed {
     }
 
     /// The next request's partitions, at most `most`. Those of the last answer, `again`, wait for their turn if others are due.
-    pub fn take_due(&self, again: Vec<Arc<Partition>>, most: usize) -> Vec<Arc<Partition>> {
+    /// They are looked up by their keys, because a new replica may have replaced the one that got the answer.
+    pub fn take_due(&self, again: Vec<Key>, most: usize) -> Vec<Arc<Partition>> {
         let partitions = &mut *self.partitions.lock();
-        if partitions.due.is_empty() && again.len() <= most {
-            return again;
-        }
-
-        partitions.due.extend(again.iter().map(|it| key_of(it)).filter(|key| partitions.all.contains_key(key)));
-        let keys = partitions.next_turn(most);
+        let keys = if partitions.due.is_empty() && again.len() <= most {
+            again
+        } else {
+            partitions.due.extend(again.into_iter().filter(|key| partitions.all.contains_key(key)));
+            partitions.next_turn(most)
+        };
         if !partitions.due.is_empty() {
             self.has_due.notify_one();
         }

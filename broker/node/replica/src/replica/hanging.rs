@@ -19,8 +19,18 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOKS_MIN: u32 = 4;
 /// Threads that may write to one log dir on behalf of tasks. The runtime has 512 for all purposes.
 const THREADS_MAX: usize = 32;
+/// Rows of each [`RowKind`] that the tasks of all fetchers apply to one log dir at once. Together they leave threads for producers.
+const ROWS_MAX: usize = 12;
 /// How long a read of a hanging log dir may take. Some volumes block only writes.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a row of a Fetch response does to a follower's log. Each kind has its own queue, so that no append waits behind syncs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RowKind {
+    Append,
+    /// It also syncs, truncates or moves the log start.
+    Sync,
+}
 
 /// The work that one log dir has to do, and whether it hangs.
 #[derive(Debug)]
@@ -31,6 +41,8 @@ pub struct Progress {
     threads: Semaphore,
     /// Apart from `threads`, so that a write never waits for cold reads.
     pub(crate) readers: Arc<Readers>,
+    /// By [`RowKind`].
+    rows: [Semaphore; 2],
     hangs: AtomicBool,
     has_begun_to_hang: Notify,
 }
@@ -52,6 +64,7 @@ impl Default for Progress {
             open_group: AtomicUsize::new(0),
             threads: Semaphore::new(THREADS_MAX),
             readers: Arc::default(),
+            rows: [ROWS_MAX; 2].map(Semaphore::new),
             hangs: AtomicBool::new(false),
             has_begun_to_hang: Notify::new(),
         }
@@ -86,6 +99,11 @@ impl Progress {
             Ok(permit) => permit,
             Err(_) => self.threads.acquire().await.expect("the semaphore is never closed"),
         }
+    }
+
+    /// Waits until one more task may apply such a row. Cancel-safe.
+    pub(crate) async fn turn_of(&self, kind: RowKind) -> SemaphorePermit<'_> {
+        self.rows[kind as usize].acquire().await.expect("the semaphore is never closed")
     }
 
     /// Runs `read` on another thread. The wait for it ends when the log dir hangs. Cancel-safe.

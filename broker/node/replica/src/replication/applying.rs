@@ -1,16 +1,15 @@
 //! Applies one row of a Fetch response to its partition, and logs why it was of no use.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use milena_partition_core::{FetchAnswer, FetchPosition};
 use milena_storage::Cuts;
-use tokio::time::Instant;
 
 use super::messages::{Answer, Row};
 use crate::node::ReplicaNode;
 use crate::replica::followed::Key;
+use crate::replica::hanging::RowKind;
 use crate::replica::partition::{AppendFailure, ExpectedTruncation, LeadersAnswer, Partition, PartitionError, Refusal};
 
 /// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
@@ -40,7 +39,6 @@ pub(super) struct Applied {
     pub(super) is_served: bool,
     /// The log's truncations before the row, if the row does not name the position that it was read for.
     pub(super) cuts_before: Option<Cuts>,
-    pub(super) duration: Duration,
 }
 
 impl Applying {
@@ -55,19 +53,20 @@ impl Applying {
         Self { key, partition, bytes, node, leader, read_for, row, failures, truncation: None }
     }
 
-    /// Whether the row would wait for the append lock, or do more on the disk than append.
-    pub(super) fn must_wait(&self) -> bool {
-        match &self.row.answer {
-            // A new log start rewrites the leader epochs, and may quarantine records.
-            Answer::Records { log_start_offset, .. }
-                if *log_start_offset > self.partition.reader().log_start_offset() =>
-            {
-                true
-            }
-            Answer::Records { records, .. } => self.partition.would_wait_for(records, self.node.now()),
-            // A truncation follows.
-            Answer::Other(_) => true,
-            Answer::OutOfRange | Answer::Refused(_) => false,
+    /// Returns `None` unless the row would wait for the append lock, or do more on the disk than append.
+    pub(super) fn kind_of_wait(&self) -> Option<RowKind> {
+        let Answer::Records { records, log_start_offset, .. } = &self.row.answer else {
+            // A truncation follows the other answers, unless they are errors.
+            return matches!(self.row.answer, Answer::Other(_)).then_some(RowKind::Sync);
+        };
+        // A new log start rewrites the leader epochs, and may quarantine records.
+        if *log_start_offset > self.partition.reader().log_start_offset() {
+            return Some(RowKind::Sync);
+        }
+        match self.partition.expects_sync_for(records, self.node.now()) {
+            Some(true) => Some(RowKind::Sync),
+            Some(false) => None,
+            None => Some(RowKind::Append),
         }
     }
 
@@ -83,11 +82,10 @@ impl Applying {
     }
 
     pub(super) async fn apply(self) -> Applied {
-        let started = Instant::now();
         let cuts_before = self.row.read_for.is_none().then(|| self.partition.reader().cuts());
         let is_served = self.pass_to_partition().await;
         let Self { key, partition, bytes, .. } = self;
-        Applied { key, partition, bytes, is_served, cuts_before, duration: started.elapsed() }
+        Applied { key, partition, bytes, is_served, cuts_before }
     }
 
     /// Returns false if the next fetch must wait.

@@ -40,7 +40,7 @@ pub(super) struct Fetcher {
 #[derive(Default)]
 struct Fetches {
     /// Those whose last row is applied.
-    again: Vec<Arc<Partition>>,
+    again: Vec<Key>,
     slow: SlowRows,
     refused: Refused,
     /// A log has been truncated, and a leader of an earlier release may still send rows for its old end.
@@ -257,7 +257,7 @@ impl Fetcher {
 
         if is_served {
             fetches.refused.served(&key);
-            fetches.again.push(partition);
+            fetches.again.push(key);
         } else {
             if connection.asked.has_stream(&key) {
                 connection.asked.remove(&key);

@@ -8,42 +8,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::applying::{Applied, Applying};
 use crate::replica::followed::Key;
+use crate::replica::hanging::RowKind;
 
-/// A write is slow if it takes longer than this.
+/// An append is slow if it takes longer than this.
 pub(super) const SLOW: Duration = Duration::from_millis(20);
-/// How long a log dir counts as slow after a slow write.
+/// How long a log dir counts as slow after a slow append.
 const SLOW_FOR: Duration = Duration::from_secs(10);
-/// Maximum rows that the tasks of one fetcher apply to one log dir at once. Each may block a thread.
-const CONCURRENT_MAX: usize = 16;
-
-struct LogDir {
-    slow_until: Option<Instant>,
-    turns: Arc<Semaphore>,
-}
-
-impl Default for LogDir {
-    fn default() -> Self {
-        Self { slow_until: None, turns: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
-    }
-}
 
 /// The slow rows of one connection. Dropping this cancels those that still wait.
 #[derive(Default)]
 pub(super) struct SlowRows {
     /// Not started yet, so that the truncations of one response can share a checkpoint.
-    queued: Vec<Applying>,
-    tasks: JoinSet<Applied>,
+    queued: Vec<(Applying, RowKind)>,
+    /// Each also returns whether it was a slow append.
+    tasks: JoinSet<(Applied, bool)>,
     partitions: BTreeSet<Key>,
     /// Those of them whose row looks quick, with their log dirs.
     quick: BTreeMap<Key, usize>,
     bytes: usize,
-    log_dirs: BTreeMap<usize, LogDir>,
+    /// By log dir.
+    slow_until: BTreeMap<usize, Instant>,
     has_several_log_dirs: bool,
 }
 
@@ -64,32 +53,36 @@ impl SlowRows {
 
     /// Applies a row now, or queues it for [`SlowRows::start`] and returns `None`.
     pub(super) async fn apply_or_queue(&mut self, mut row: Applying) -> Option<Applied> {
-        let log_dir = row.partition.log_dir();
-        let slow_until = self.log_dirs.get(&log_dir).and_then(|log_dir| log_dir.slow_until);
-        let is_disk_slow = row.bytes > 0 && slow_until.is_some_and(|until| Instant::now() < until);
-        if is_disk_slow || row.must_wait() {
+        let (log_dir, now) = (row.partition.log_dir(), Instant::now());
+        let is_disk_slow = row.bytes > 0 && self.slow_until.get(&log_dir).is_some_and(|until| now < *until);
+        let wait = row.kind_of_wait();
+        if is_disk_slow || wait.is_some() {
             row.prepare_to_wait();
         } else if self.has_several_log_dirs && row.bytes > 0 {
             self.quick.insert(row.key, log_dir);
         } else {
             let applied = row.apply().await;
-            self.note_duration(&applied);
+            if now.elapsed() > SLOW {
+                self.note_slow(log_dir);
+            }
             return Some(applied);
         }
 
         self.partitions.insert(row.key);
         self.bytes += row.bytes;
-        self.queued.push(row);
+        self.queued.push((row, wait.unwrap_or(RowKind::Append)));
         None
     }
 
     /// Starts a task for each queued row.
     pub(super) fn start(&mut self) {
-        for row in self.queued.drain(..) {
-            let turns = Arc::clone(&self.log_dirs.entry(row.partition.log_dir()).or_default().turns);
+        for (row, kind) in self.queued.drain(..) {
             self.tasks.spawn(async move {
-                let _turn = turns.acquire().await;
-                row.apply().await
+                let partition = Arc::clone(&row.partition);
+                let _turn = partition.progress().turn_of(kind).await;
+                let started = Instant::now();
+                let applied = row.apply().await;
+                (applied, kind == RowKind::Append && started.elapsed() > SLOW)
             });
         }
     }
@@ -97,16 +90,19 @@ impl SlowRows {
     /// Waits until a task has applied its row. Cancel-safe.
     pub(super) async fn next(&mut self) -> Applied {
         let Some(joined) = self.tasks.join_next().await else { return std::future::pending().await };
-        let applied = match joined {
-            Ok(applied) => applied,
+        let (applied, was_slow) = match joined {
+            Ok(result) => result,
             // The runtime shuts down.
             Err(error) if error.is_cancelled() => return std::future::pending().await,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         };
+
         self.partitions.remove(&applied.key);
         self.quick.remove(&applied.key);
         self.bytes -= applied.bytes;
-        self.note_duration(&applied);
+        if was_slow {
+            self.note_slow(applied.partition.log_dir());
+        }
         applied
     }
 
@@ -131,13 +127,7 @@ impl SlowRows {
         }
     }
 
-    fn note_duration(&mut self, applied: &Applied) {
-        if applied.duration > SLOW {
-            self.note_slow(applied.partition.log_dir());
-        }
-    }
-
     fn note_slow(&mut self, log_dir: usize) {
-        self.log_dirs.entry(log_dir).or_default().slow_until = Some(Instant::now() + SLOW_FOR);
+        self.slow_until.insert(log_dir, Instant::now() + SLOW_FOR);
     }
 }

@@ -32,7 +32,8 @@ pub enum LeadersAnswer<'a> {
 }
 
 /// While this exists, checkpoints list the recovery point that the partition will have after a truncation. So the first truncation
-/// of a response writes the checkpoint for all of them. A recovery point that is too low only lets a recovery read more.
+/// of a response writes the checkpoint for all of them. If no truncation follows, the checkpoint is too low until it is next written,
+/// as it is after any sync.
 #[derive(Debug)]
 pub struct ExpectedTruncation(Arc<Partition>);
 
@@ -71,9 +72,9 @@ impl Partition {
         self.host.following.ask(self);
     }
 
-    /// Whether an append of these batches would wait for the append lock or for a sync.
-    pub fn would_wait_for(&self, records: &[u8], now: Timestamp) -> bool {
-        self.log.try_lock().map_or(true, |log| !records.is_empty() && log.expects_sync_for(records, now))
+    /// Whether an append of these batches would wait for a sync. Returns `None` if the append lock is busy.
+    pub fn expects_sync_for(&self, records: &[u8], now: Timestamp) -> Option<bool> {
+        self.log.try_lock().ok().map(|log| !records.is_empty() && log.expects_sync_for(records, now))
     }
 
     /// The leader has answered that its log has only the records before the end of this epoch in common with this one.
