@@ -27,6 +27,7 @@ mod restored;
 mod returned;
 mod scrubbed;
 mod sequences;
+mod threads;
 mod tiered;
 mod waits;
 

@@ -101,6 +101,28 @@ enum Opening {
 /// A partition that a start opens or creates.
 type Place = (Arc<TopicImage>, i32, Opening);
 
+/// A log that the running broker is to create.
+#[derive(Debug)]
+struct Wanted {
+    topic: Arc<TopicImage>,
+    index: i32,
+    config: Arc<LogConfig>,
+}
+
+/// The part of a change that needs the disks.
+#[derive(Debug, Default)]
+struct DiskWork {
+    /// Partitions that must catch up with what they were offered.
+    behind: Vec<Arc<Partition>>,
+    moved_away: Vec<Arc<Partition>>,
+    new: BTreeMap<(Uuid, i32), Wanted>,
+}
+
+/// The name of a partition's directory, as a file system that ignores case compares it.
+fn folded(topic: &str, partition: i32) -> TopicPartition {
+    TopicPartition::new(topic.to_ascii_lowercase(), partition)
+}
+
 /// The hosted partitions of a topic, by index.
 pub type TopicPartitions = Arc<BTreeMap<i32, Arc<Partition>>>;
 
@@ -250,19 +272,21 @@ impl Replicas {
         for topic in delta.topics.deleted.values() {
             self.delete(&image, topic, now).await;
         }
-        let (accepted, mut moved_away, mut behind) = (self.accepted_now(delta, &image), Vec::new(), Vec::new());
+        let accepted = self.accepted_now(delta, &image);
         if !accepted.is_empty() {
             Box::pin(self.give_up_holes(&accepted)).await;
         }
-        crate::env::blocking(|| {
+        let DiskWork { behind, moved_away, .. } = crate::env::blocking(|| {
             let created =
                 delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
             let changed = delta.topics.changed.values().map(|it| (&it.after, it.partitions.iter().copied().collect()));
+            let mut work = DiskWork::default();
             for (topic, indexes) in created.chain(changed).chain(accepted) {
-                let indexes: Vec<i32> = indexes;
-                moved_away.extend(self.follow(&image, topic, &indexes, &mut behind, now));
+                self.follow(&image, topic, indexes, &mut work);
             }
-            self.follow_mirrors(delta, &image, &mut behind);
+            self.follow_mirrors(delta, &image, &mut work.behind);
+            self.create_all(&image, std::mem::take(&mut work.new).into_values().collect(), now);
+            work
         });
         tokio::join!(self.remove(&image, moved_away.clone(), Reason::Moved, now), self.catch_up(behind));
         self.reconfigure(delta, &image).await;
@@ -335,71 +359,53 @@ impl Replicas {
         self.catch_up(behind).await;
     }
 
-    /// Opens what is new, many partitions at once: each waits for the disk. Offers the metadata to the others, and adds those
-    /// to `behind` that must catch up. Answers the replicas that have moved away.
-    fn follow(
-        &self,
-        image: &Arc<MetadataImage>,
-        topic: &TopicImage,
-        indexes: &[i32],
-        behind: &mut Vec<Arc<Partition>>,
-        now: Timestamp,
-    ) -> Vec<Arc<Partition>> {
-        let known = self.topics.load().get(&topic.id).cloned().unwrap_or_default();
-        let config = self.settings.log_config(image, &topic.name);
-        let (opened, gone, behind) = (Mutex::new(BTreeMap::new()), Mutex::new(Vec::new()), Mutex::new(behind));
-        let follow_one = |index: &i32| {
-            let Some(registration) = topic.partitions.get(index) else { return };
-            let id = self.host.id;
-            if !registration.replicas.contains(&id) {
-                self.host.forget_findings((topic.id, *index));
-                gone.lock().extend(known.get(index).cloned());
-                return;
+    /// Offers the metadata to these partitions of a topic, and adds to `work` what needs a disk.
+    fn follow(&self, image: &Arc<MetadataImage>, topic: &Arc<TopicImage>, indexes: Vec<i32>, work: &mut DiskWork) {
+        let (known, mut config) = (self.of_topic(topic.id).unwrap_or_default(), None);
+        for index in indexes {
+            let Some(registration) = topic.partitions.get(&index) else { continue };
+            if !registration.replicas.contains(&self.host.id) {
+                self.host.forget_findings((topic.id, index));
+                work.moved_away.extend(known.get(&index).cloned());
+                continue;
             }
 
-            let partition = match known.get(index) {
-                Some(partition) => Arc::clone(partition),
-                // Its log could not be opened or is missing. An empty one in its place could lose records.
-                None if self.hosted_before(topic.id, *index)
-                    && !self.may_replace_log(image, topic, *index, registration) =>
-                {
-                    return;
+            if let Some(partition) = known.get(&index) {
+                self.trust_if_in_sync(partition, registration);
+                if partition.offer_metadata(registration, image) {
+                    work.behind.push(Arc::clone(partition));
                 }
-                None => match self.create_partition(image, topic, *index, &config, now) {
-                    Some(partition) => {
-                        if registration.is_newcomer(id) {
-                            partition.repair_state.note_added(registration.leader_epoch);
-                        }
-                        opened.lock().insert(*index, Arc::clone(&partition));
-                        partition
-                    }
-                    None => return,
-                },
-            };
-            if registration.has_leader() && registration.isr.contains(&id) {
-                self.host.set_stale(partition.place(), None);
+                continue;
             }
-            if !known.contains_key(index) {
-                lead_or_follow(&partition, registration, image);
-            } else if partition.offer_metadata(registration, image) {
-                behind.lock().push(partition);
+
+            // An empty log could lose records if it took the place of one that is missing or could not be opened.
+            if !self.hosted_before(topic.id, index) || self.may_replace_log(image, topic, index, registration) {
+                let config = Arc::clone(config.get_or_insert_with(|| self.settings.log_config(image, &topic.name)));
+                work.new.insert((topic.id, index), Wanted { topic: Arc::clone(topic), index, config });
             }
-        };
-        in_parallel(indexes, follow_one);
-        let opened = opened.into_inner();
-        if !opened.is_empty() {
-            self.take_in(topic.id, opened);
         }
-        gone.into_inner()
     }
 
-    fn take_in(&self, topic_id: Uuid, opened: BTreeMap<i32, Arc<Partition>>) {
-        let known = self.topics.load().get(&topic_id).cloned().unwrap_or_default();
-        let all = known.iter().chain(&opened).map(|(index, partition)| (*index, Arc::clone(partition)));
-        let all = Arc::new(all.collect::<BTreeMap<_, _>>());
-        self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&all)));
-        self.host.integrity.is_unsaved.notify_one();
-        self.host.unreported.add([topic_id]);
+    /// A replica that is in sync with a leader is not stale.
+    fn trust_if_in_sync(&self, partition: &Partition, registration: &PartitionRegistration) {
+        if registration.has_leader() && registration.isr.contains(&self.host.id) {
+            self.host.set_stale(partition.place(), None);
+        }
+    }
+
+    /// Makes partitions visible to requests. It copies the list of each topic once.
+    fn take_in(&self, opened: Vec<Arc<Partition>>) {
+        let mut topics: BTreeMap<Uuid, TopicPartitions> = BTreeMap::new();
+        for partition in opened {
+            let topic_id = partition.topic_id;
+            let known = topics.entry(topic_id).or_insert_with(|| self.of_topic(topic_id).unwrap_or_default());
+            Arc::make_mut(known).insert(partition.topic_partition.partition, partition);
+        }
+        for (topic_id, partitions) in topics {
+            self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&partitions)));
+            self.host.integrity.is_unsaved.notify_one();
+            self.host.unreported.add([topic_id]);
+        }
     }
 
     /// Whether this broker had a replica by the metadata before the change that is being acted on.

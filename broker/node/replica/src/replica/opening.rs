@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::parallel::{in_parallel, side_by_side};
 use super::partition::{Partition, in_phase, mirror_phase};
-use super::{Opening, Place, Replicas, lead_or_follow};
+use super::{Opening, Place, Replicas, Wanted, folded, lead_or_follow};
 
 impl Replicas {
     /// Opens the logs of a start.
@@ -111,13 +111,35 @@ impl Replicas {
             let Some(partition) = opened else { continue };
             self.waiting_for_room.lock().remove(&key);
             lead_or_follow(&partition, registration, &image);
-            self.take_in(topic_id, BTreeMap::from([(index, partition)]));
+            self.take_in(vec![partition]);
         }
         self.host.following.wake();
     }
 
+    /// Creates the logs of a change, many at once: each waits for the disk.
+    pub(super) fn create_all(&self, image: &MetadataImage, mut wanted: Vec<Wanted>, now: Timestamp) {
+        let created = Mutex::new(Vec::new());
+        let create = |Wanted { topic, index, config }: &Wanted| {
+            let Some(registration) = topic.partitions.get(index) else { return };
+            let Some(partition) = self.create_partition(image, topic, *index, config, now) else { return };
+            if registration.is_newcomer(self.host.id) {
+                partition.repair_state.note_added(registration.leader_epoch);
+            }
+            self.trust_if_in_sync(&partition, registration);
+            lead_or_follow(&partition, registration, image);
+            created.lock().push(partition);
+        };
+
+        // Two threads could both claim the directory of names that differ only in case.
+        let mut names = BTreeSet::new();
+        let namesakes: Vec<_> = wanted.extract_if(.., |it| !names.insert(folded(&it.topic.name, it.index))).collect();
+        in_parallel(&wanted, create);
+        namesakes.iter().for_each(create);
+        self.take_in(created.into_inner());
+    }
+
     /// Creates the log of a new partition in the first log dir that takes it; `None` if none does.
-    pub(super) fn create_partition(
+    fn create_partition(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,
@@ -342,8 +364,7 @@ impl Replicas {
 
 /// Takes out the new logs whose names differ from another log's only in case. Two threads could both claim their directory.
 fn take_namesakes(logs: &mut Vec<Place>) -> Vec<Place> {
-    let name =
-        |(topic, index, _): &Place| TopicPartition { topic: topic.name.to_lowercase().into(), partition: *index };
+    let name = |(topic, index, _): &Place| folded(&topic.name, *index);
     let mut taken = BTreeSet::new();
     taken.extend(logs.iter().filter(|(.., opening)| *opening == Opening::Existing).map(name));
     logs.extract_if(.., |log| log.2 == Opening::New && !taken.insert(name(log))).collect()
