@@ -1,5 +1,7 @@
 //! Clients of a broker whose disks fail, fill up or rot, on simulated disks: what they are told, and what goes on.
 
+mod removed_names;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

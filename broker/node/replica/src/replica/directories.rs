@@ -426,6 +426,11 @@ impl Directories {
         Ok(OpenedLog { high_watermark: checkpointed.flatten().unwrap_or(0), ..opened })
     }
 
+    /// Lets new checkpoints omit a deleted partition whose log could not be opened. Returns whether there was such a log.
+    pub(super) fn forget_unopened(&self, partition: &TopicPartition) -> bool {
+        self.iter().filter(|directory| directory.unopened.lock().remove(partition)).count() > 0
+    }
+
     /// Creates a log: whatever the checkpoints say of an earlier one of that name, it begins anew.
     pub fn create_log(&self, log_dir: usize, load: LoadLog, image: &MetadataImage) -> Result<OpenedLog, StorageError> {
         self.open_with(log_dir, load, image, LogDir::create_one)

@@ -27,6 +27,7 @@ mod parallel;
 pub mod partition;
 pub(crate) mod placement;
 mod removal;
+mod removed_names;
 mod repaired;
 pub(crate) mod rewriting;
 mod strays;
@@ -57,6 +58,7 @@ use host::Host;
 use moves::Moves;
 use parallel::{in_parallel, side_by_side};
 use partition::{Partition, Refusal, mirror_phase};
+use removed_names::RemovedNames;
 use unproven::UnprovenLogs;
 
 /// The configuration a topic's logs act on, as the metadata and this broker's own settings make it.
@@ -142,8 +144,8 @@ pub struct Replicas {
     has_healed: Notify,
     /// The logs that have left this broker, until another one shows their records.
     pub(crate) unproven: UnprovenLogs,
-    /// Log dirs whose checkpoints may list partitions that are gone.
-    outdated: Mutex<BTreeSet<usize>>,
+    /// For each log dir, the partitions that are gone and that its checkpoints may still list.
+    removed: Vec<RemovedNames>,
     /// Partitions that are given up and still have their directory. No new one of that name is created meanwhile.
     leaving: Mutex<BTreeSet<TopicPartition>>,
 }
@@ -158,6 +160,7 @@ impl Replicas {
     ) -> Self {
         let replicas = Self {
             applied: watch::Sender::new(host.image().offset),
+            removed: directories.iter().map(|_| RemovedNames::default()).collect(),
             host,
             settings,
             directories,
@@ -167,7 +170,6 @@ impl Replicas {
             waiting_for_room: Mutex::default(),
             has_healed: Notify::new(),
             unproven: UnprovenLogs::default(),
-            outdated: Mutex::default(),
             leaving: Mutex::default(),
         };
         replicas.load(now);

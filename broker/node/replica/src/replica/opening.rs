@@ -64,23 +64,11 @@ impl Replicas {
         }
         self.topics.store(Arc::new(topics.into_iter().map(|(id, partitions)| (id, Arc::new(partitions))).collect()));
         self.store_integrity();
-        self.outdated.lock().extend(outdated.iter().copied());
         for log_dir in outdated {
-            self.forget_removed(log_dir);
+            self.removed[log_dir].purge(|| self.directories.write_checkpoints(log_dir, &self.all()));
         }
         self.directories.list_copied_logs(&self.all());
         self.resume_moves(found.moving);
-    }
-
-    /// Writes the checkpoints of a log dir without partitions that are gone, before a new one is created there. Entries go by
-    /// name: after a crash, a partition of an old name would begin where the old one did, and lose what it holds. False if they
-    /// cannot be written.
-    fn forget_removed(&self, log_dir: usize) -> bool {
-        let mut outdated = self.outdated.lock();
-        if outdated.contains(&log_dir) && self.directories.write_checkpoints(log_dir, &self.all()) {
-            outdated.remove(&log_dir);
-        }
-        !outdated.contains(&log_dir)
     }
 
     /// Waits until something waits to be opened or created: it has lacked room, or it is healed. Cancel-safe.
@@ -160,7 +148,7 @@ impl Replicas {
         let mut is_full = !tried.is_empty();
         while let Some(log_dir) = self.directories.choose(&name, &tried) {
             let _write = progress(log_dir).begin_write();
-            if !self.forget_removed(log_dir) {
+            if !self.removed[log_dir].release(&name, || self.directories.write_checkpoints(log_dir, &self.all())) {
                 is_full = true;
                 self.directories.forget(log_dir);
                 tried.push(log_dir);

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metadata::mirror::MirroredPartition;
-use milena_protocol::{Offset, Timestamp};
+use milena_protocol::{Offset, Timestamp, TopicPartition};
 use milena_storage::{Log, Reason};
 use uuid::Uuid;
 
@@ -15,7 +15,13 @@ use super::{Replicas, strays, unproven};
 impl Replicas {
     /// Gives up a topic's partitions and renames their directories, many at once.
     pub(super) async fn delete(self: &Arc<Self>, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
-        topic.partitions.keys().for_each(|index| self.host.forget_findings((topic.id, *index)));
+        for index in topic.partitions.keys() {
+            self.host.forget_findings((topic.id, *index));
+            let name = TopicPartition::new(Arc::clone(&topic.name), *index);
+            if self.directories.forget_unopened(&name) {
+                self.note_removed(&name);
+            }
+        }
         let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
         self.remove(image, partitions.values().map(Arc::clone).collect(), Reason::TopicDeleted, now).await;
     }
@@ -32,7 +38,7 @@ impl Replicas {
     ) {
         for partition in &partitions {
             partition.is_removed.store(true, Ordering::Release);
-            self.outdated.lock().insert(partition.log_dir());
+            self.note_removed(&partition.topic_partition);
             self.leaving.lock().insert(partition.topic_partition.clone());
             if reason == Reason::TopicDeleted { partition.delete() } else { partition.retire() }
         }
@@ -83,6 +89,11 @@ impl Replicas {
             }
         };
         self.unless_stuck(partitions, remove).await;
+    }
+
+    /// Notes a name for all log dirs: after a move, two of them list it. Call it when no new checkpoint can list the partition.
+    fn note_removed(&self, name: &TopicPartition) {
+        self.removed.iter().for_each(|removed| removed.add(name));
     }
 
     fn keep_log(&self, partition: &Partition, log: &mut Log, own_from: Option<Offset>, now: Timestamp) {
