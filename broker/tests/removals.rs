@@ -15,7 +15,7 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
     ("DeleteRecords", &["node/server/src/handlers/delete_records.rs"]),
     ("SourceStart", &["node/replica/src/mirroring.rs"]),
     ("TopicDeleted", &["node/replica/src/replica/removal.rs", "node/replica/src/tiering/deleted.rs"]),
-    ("Moved", &["node/replica/src/replica/mod.rs", "storage/src/log/move_to.rs"]),
+    ("Moved", &["node/replica/src/replica/removal.rs", "storage/src/log/move_to.rs"]),
     ("Replication", &["node/replica/src/replica/partition/syncing.rs", "node/replica/src/tiering/manifests.rs"]),
     ("Healed", &["storage/src/log/mend.rs"]),
     ("TornTail", &["storage/src/recovery/cut.rs", "storage/src/segment.rs"]),

@@ -1,6 +1,7 @@
 //! A broker whose disk blocks without an error. It runs in this process, as node 1 beside two others.
 
 mod aimed;
+mod creation;
 mod disk;
 mod isolation;
 mod volumes;
@@ -228,16 +229,14 @@ fn the_first_append_of_a_follower_does_not_hold_up_its_other_partitions() {
     until("the follower has the record", || (bytes() > 0).then_some(()));
 }
 
-/// The creation of a log keeps the broker from all later metadata, so only the answer to a heartbeat tells it that it is fenced.
+/// The disk of the metadata log keeps the broker from all later metadata, so only the answer to a heartbeat tells it that it is fenced.
 #[test]
 fn a_broker_that_cannot_act_on_metadata_stops_leading() {
     let node = Hanging::start();
     node.lead();
-    let used = node.log_dir_of(TOPIC, 0);
-    let empty = used.with_file_name(if used.ends_with("node-1") { "node-1-second" } else { "node-1" });
 
-    node.disk.hang(&empty, Calls::All);
-    node.create("stuck", 1, &[2, 1]);
+    node.disk.hang(&node.cluster.dir().join("node-1-metadata"), Calls::All);
+    node.create("missed", 1, &[2]);
     node.cluster.until_in_sync(&[2, 3]);
     until("it knows no leader", || {
         (partition_of(node.cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())

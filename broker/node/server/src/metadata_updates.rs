@@ -19,7 +19,7 @@ use crate::logging::{leaders, lifecycle};
 use crate::node::Node;
 use crate::replaced_metadata;
 
-/// How often to retry partitions whose log could not be created because the disk was full, or has been healed.
+/// How often to retry partitions whose log could not be created because the disk was full or blocked, or has been healed.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` is true or the controller has ended. First the dynamic configuration takes effect, then the
@@ -42,10 +42,10 @@ pub(crate) async fn apply_all(
             retry_at = None;
         };
         let change = tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => return,
+            () = async { drop(stop.wait_for(|stop| *stop).await) } => return,
             change = changes.next() => change,
             () = retry => {
-                milena_replica::env::blocking(|| node.replicas.retry_for_room(node.now()));
+                node.replicas.retry_for_room(node.now()).await;
                 continue;
             }
         };

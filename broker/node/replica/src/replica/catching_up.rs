@@ -15,6 +15,11 @@ use super::partition::Partition;
 /// How long a change waits while no partition finishes its part.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// Waits for tasks as long as one of them ends from time to time.
+pub(super) async fn join_unless_stuck(tasks: &mut JoinSet<()>) {
+    while let Ok(Some(_)) = timeout(PATIENCE, tasks.join_next()).await {}
+}
+
 impl Replicas {
     /// Runs `work` for each partition, and waits for those that are not stuck.
     pub(super) async fn unless_stuck<F>(&self, partitions: Vec<Arc<Partition>>, work: impl Fn(Arc<Partition>) -> F)
@@ -26,7 +31,7 @@ impl Replicas {
             let tasks = if partition.progress().hangs() { &mut late } else { &mut awaited };
             tasks.spawn(work(partition));
         }
-        while let Ok(Some(_)) = timeout(PATIENCE, awaited.join_next()).await {}
+        join_unless_stuck(&mut awaited).await;
 
         for mut tasks in [awaited, late].into_iter().filter(|tasks| !tasks.is_empty()) {
             let host = Arc::clone(&self.host);

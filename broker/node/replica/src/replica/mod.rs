@@ -2,11 +2,12 @@
 //!
 //! [`Replicas::apply`] is called with every change in order by one task; when it returns, this broker acts on the
 //! change, and [`Replicas::applied`] lets an answer wait for that. The image handlers see is the one that replicas
-//! act on, never a newer one. Only a partition whose disk is stuck falls behind (`catching_up`).
+//! act on, never a newer one. Only a partition whose disk is stuck falls behind (`catching_up`, `creation`).
 
 mod catching_up;
 pub mod committer;
 mod copies;
+mod creation;
 pub mod deferred_fetches;
 mod deletions;
 pub mod directories;
@@ -47,11 +48,12 @@ use imbl::HashMap;
 use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_partition_core::Settings;
 use milena_protocol::{Timestamp, TopicPartition};
-use milena_storage::{LogConfig, Reason, ScheduledDeletion, StorageError};
+use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
+use creation::{Creations, Wanted};
 use deletions::Deletions;
 use directories::Directories;
 use host::Host;
@@ -103,14 +105,6 @@ enum Opening {
 /// A partition that a start opens or creates.
 type Place = (Arc<TopicImage>, i32, Opening);
 
-/// A log that the running broker is to create.
-#[derive(Debug)]
-struct Wanted {
-    topic: Arc<TopicImage>,
-    index: i32,
-    config: Arc<LogConfig>,
-}
-
 /// The part of a change that needs the disks.
 #[derive(Debug, Default)]
 struct DiskWork {
@@ -142,6 +136,7 @@ pub struct Replicas {
     waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
     /// A healed log was added to those.
     has_healed: Notify,
+    creations: Creations,
     /// The logs that have left this broker, until another one shows their records.
     pub(crate) unproven: UnprovenLogs,
     /// For each log dir, the partitions that are gone and that its checkpoints may still list.
@@ -161,6 +156,7 @@ impl Replicas {
         let replicas = Self {
             applied: watch::Sender::new(host.image().offset),
             removed: directories.iter().map(|_| RemovedNames::default()).collect(),
+            creations: Creations::new(directories.len()),
             host,
             settings,
             directories,
@@ -271,14 +267,12 @@ impl Replicas {
         self.host.announce(&image);
         // Partitions give up their leadership before the image names the next leader.
         let _handover = (!delta.topics.changed.is_empty()).then(|| self.host.handovers.begin());
-        for topic in delta.topics.deleted.values() {
-            self.delete(&image, topic, now).await;
-        }
+        self.delete(&image, &delta.topics.deleted, now).await;
         let accepted = self.accepted_now(delta, &image);
         if !accepted.is_empty() {
             Box::pin(self.give_up_holes(&accepted)).await;
         }
-        let DiskWork { behind, moved_away, .. } = crate::env::blocking(|| {
+        let DiskWork { behind, moved_away, new } = crate::env::blocking(|| {
             let created =
                 delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
             let changed = delta.topics.changed.values().map(|it| (&it.after, it.partitions.iter().copied().collect()));
@@ -287,10 +281,13 @@ impl Replicas {
                 self.follow(&image, topic, indexes, &mut work);
             }
             self.follow_mirrors(delta, &image, &mut work.behind);
-            self.create_all(&image, std::mem::take(&mut work.new).into_values().collect(), now);
             work
         });
-        tokio::join!(self.remove(&image, moved_away.clone(), Reason::Moved, now), self.catch_up(behind));
+        tokio::join!(
+            self.remove(&image, moved_away.clone(), now),
+            self.catch_up(behind),
+            self.open_all(&image, new.into_values().collect(), now)
+        );
         self.reconfigure(delta, &image).await;
         // In a joined broker, configs decide which replicas it withholds.
         let (offset, concerns_all) =
@@ -383,7 +380,9 @@ impl Replicas {
             // An empty log could lose records if it took the place of one that is missing or could not be opened.
             if !self.hosted_before(topic.id, index) || self.may_replace_log(image, topic, index, registration) {
                 let config = Arc::clone(config.get_or_insert_with(|| self.settings.log_config(image, &topic.name)));
-                work.new.insert((topic.id, index), Wanted { topic: Arc::clone(topic), index, config });
+                let wanted =
+                    Wanted { image: Arc::clone(image), topic: Arc::clone(topic), index, config, lies_in: None };
+                work.new.insert((topic.id, index), wanted);
             }
         }
     }
@@ -401,7 +400,8 @@ impl Replicas {
         for partition in opened {
             let topic_id = partition.topic_id;
             let known = topics.entry(topic_id).or_insert_with(|| self.of_topic(topic_id).unwrap_or_default());
-            Arc::make_mut(known).insert(partition.topic_partition.partition, partition);
+            let other = Arc::make_mut(known).insert(partition.topic_partition.partition, partition);
+            debug_assert!(other.is_none(), "a replica has one log");
         }
         for (topic_id, partitions) in topics {
             self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&partitions)));
@@ -433,6 +433,10 @@ impl Replicas {
         let close = |log_dir: usize| {
             let own: Vec<_> = partitions.iter().filter(|partition| partition.log_dir() == log_dir).collect();
             let clean = close_all(&own, now);
+            // New checkpoints could omit a log that is being opened. With the old ones, the next startup recovers as after a crash.
+            if self.creations.is_reopening_in(log_dir) {
+                return;
+            }
             self.directories.write_checkpoints(log_dir, &partitions);
             if clean && !self.directories.get(log_dir).health.is_offline() {
                 self.directories.close(log_dir, broker_epoch);

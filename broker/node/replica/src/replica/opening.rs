@@ -1,4 +1,4 @@
-//! Opens and creates the logs of partitions: at a start, for new replicas, and again when a full disk has room.
+//! Opens or creates the log of one partition, and those of all partitions at a start. `creation` decides it for a running broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::parallel::{in_parallel, side_by_side};
 use super::partition::{Partition, in_phase, mirror_phase};
-use super::{Opening, Place, Replicas, Wanted, folded, lead_or_follow};
+use super::{Opening, Place, Replicas, folded, lead_or_follow};
 
 impl Replicas {
     /// Opens the logs of a start.
@@ -71,117 +71,8 @@ impl Replicas {
         self.resume_moves(found.moving);
     }
 
-    /// Waits until something waits to be opened or created: it has lacked room, or it is healed. Cancel-safe.
-    pub async fn has_waiting_logs(&self) {
-        while self.waiting_for_room.lock().is_empty() {
-            self.has_healed.notified().await;
-        }
-    }
-
-    /// Tries again to open or create what a full disk had no room for. Blocks; never while [`Replicas::apply`] runs.
-    pub fn retry_for_room(&self, now: Timestamp) {
-        // Deletions make room, and are not waited for in order.
-        let waiting = self.waiting_for_room.lock().clone();
-        let image = self.image();
-        for (key, lies_in) in waiting {
-            let (topic_id, index) = key;
-            let topic = image.topics.by_id(topic_id);
-            let known = topic.and_then(|topic| Some((topic, topic.partitions.get(&index)?)));
-            let Some((topic, registration)) = known.filter(|(_, it)| it.replicas.contains(&self.host.id)) else {
-                self.waiting_for_room.lock().remove(&key);
-                continue;
-            };
-            let config = self.settings.log_config(&image, &topic.name);
-            let opened = match lies_in {
-                None => self.create_partition(&image, topic, index, &config, now),
-                Some(log_dir) => self.open_or_wait(&image, topic, index, (log_dir, Opening::Existing), &config, now),
-            };
-            let Some(partition) = opened else { continue };
-            self.waiting_for_room.lock().remove(&key);
-            lead_or_follow(&partition, registration, &image);
-            self.take_in(vec![partition]);
-        }
-        self.host.following.wake();
-    }
-
-    /// Creates the logs of a change, many at once: each waits for the disk.
-    pub(super) fn create_all(&self, image: &MetadataImage, mut wanted: Vec<Wanted>, now: Timestamp) {
-        let created = Mutex::new(Vec::new());
-        let create = |Wanted { topic, index, config }: &Wanted| {
-            let Some(registration) = topic.partitions.get(index) else { return };
-            let Some(partition) = self.create_partition(image, topic, *index, config, now) else { return };
-            if registration.is_newcomer(self.host.id) {
-                partition.repair_state.note_added(registration.leader_epoch);
-            }
-            self.trust_if_in_sync(&partition, registration);
-            lead_or_follow(&partition, registration, image);
-            created.lock().push(partition);
-        };
-
-        // Two threads could both claim the directory of names that differ only in case.
-        let mut names = BTreeSet::new();
-        let namesakes: Vec<_> = wanted.extract_if(.., |it| !names.insert(folded(&it.topic.name, it.index))).collect();
-        in_parallel(&wanted, create);
-        namesakes.iter().for_each(create);
-        self.take_in(created.into_inner());
-    }
-
-    /// Creates the log of a new partition in the first log dir that takes it; `None` if none does.
-    fn create_partition(
-        &self,
-        image: &MetadataImage,
-        topic: &TopicImage,
-        index: i32,
-        config: &Arc<LogConfig>,
-        now: Timestamp,
-    ) -> Option<Arc<Partition>> {
-        let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
-        // The file system may ignore case.
-        if self.leaving.lock().iter().any(|old| old.partition == index && old.topic.eq_ignore_ascii_case(&name.topic)) {
-            self.waiting_for_room.lock().insert((topic.id, index), None);
-            return None;
-        }
-
-        // A log dir that hangs is tried again later, as a full one is.
-        let progress = |log_dir: usize| &self.directories.get(log_dir).health.progress;
-        let mut tried: Vec<usize> = (0..self.directories.len()).filter(|log_dir| progress(*log_dir).hangs()).collect();
-        let mut is_full = !tried.is_empty();
-        while let Some(log_dir) = self.directories.choose(&name, &tried) {
-            let _write = progress(log_dir).begin_write();
-            if !self.removed[log_dir].release(&name, || self.directories.write_checkpoints(log_dir, &self.all())) {
-                is_full = true;
-                self.directories.forget(log_dir);
-                tried.push(log_dir);
-                continue;
-            }
-            match self.open_partition(image, topic, index, (log_dir, Opening::New), config, now) {
-                Ok(partition) => {
-                    tracing::info!(
-                        target: "kafka.log.LogManager",
-                        "Created log for partition {} in {}", partition.topic_partition,
-                        self.directories.path(log_dir).join(partition.topic_partition.to_string()).display()
-                    );
-                    return Some(partition);
-                }
-                Err(error) => is_full |= self.on_failure(topic, index, &error),
-            }
-            self.directories.forget(log_dir);
-            tried.push(log_dir);
-        }
-        if tried.is_empty() {
-            tracing::error!(
-                target: "kafka.log.LogManager",
-                "Cannot create a replica of {name}: no log dir is available"
-            );
-        }
-        if is_full {
-            self.waiting_for_room.lock().insert((topic.id, index), None);
-        }
-        None
-    }
-
     /// Opens or creates a log in this log dir; `None` if that cannot be done now.
-    fn open_or_wait(
+    pub(super) fn open_or_wait(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,
@@ -206,7 +97,7 @@ impl Replicas {
     }
 
     /// A log could not be opened or created. Answers whether it lacks only room.
-    fn on_failure(&self, topic: &TopicImage, index: i32, error: &StorageError) -> bool {
+    pub(super) fn on_failure(&self, topic: &TopicImage, index: i32, error: &StorageError) -> bool {
         let name = &topic.name;
         match error {
             StorageError::Disk(error) if error.is_full() => {
@@ -243,7 +134,7 @@ impl Replicas {
         }
     }
 
-    fn open_partition(
+    pub(super) fn open_partition(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,

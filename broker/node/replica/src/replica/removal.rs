@@ -1,5 +1,6 @@
 //! Gives up partitions that the metadata has taken from this broker, and removes their logs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,17 +14,25 @@ use super::partition::Partition;
 use super::{Replicas, strays, unproven};
 
 impl Replicas {
-    /// Gives up a topic's partitions and renames their directories, many at once.
-    pub(super) async fn delete(self: &Arc<Self>, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
-        for index in topic.partitions.keys() {
-            self.host.forget_findings((topic.id, *index));
-            let name = TopicPartition::new(Arc::clone(&topic.name), *index);
-            if self.directories.forget_unopened(&name) {
-                self.note_removed(&name);
+    /// Gives up the partitions of deleted topics and renames their directories, many at once.
+    pub(super) async fn delete(
+        self: &Arc<Self>,
+        image: &MetadataImage,
+        topics: &BTreeMap<Uuid, Arc<TopicImage>>,
+        now: Timestamp,
+    ) {
+        let mut partitions = Vec::new();
+        for topic in topics.values() {
+            for index in topic.partitions.keys() {
+                self.host.forget_findings((topic.id, *index));
+                let name = TopicPartition::new(Arc::clone(&topic.name), *index);
+                if self.directories.forget_unopened(&name) {
+                    self.note_removed(&name);
+                }
             }
+            partitions.extend(self.of_topic(topic.id).unwrap_or_default().values().map(Arc::clone));
         }
-        let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
-        self.remove(image, partitions.values().map(Arc::clone).collect(), Reason::TopicDeleted, now).await;
+        self.remove(image, partitions, now).await;
     }
 
     /// Gives partitions up, and removes their logs. A log that may be newer than `image` is kept as `-stray`. So is the
@@ -33,19 +42,23 @@ impl Replicas {
         self: &Arc<Self>,
         image: &MetadataImage,
         partitions: Vec<Arc<Partition>>,
-        reason: Reason,
         now: Timestamp,
     ) {
+        let reason_for = |partition: &Partition| match image.topics.by_id(partition.topic_id) {
+            Some(_) => Reason::Moved,
+            None => Reason::TopicDeleted,
+        };
         for partition in &partitions {
             partition.is_removed.store(true, Ordering::Release);
             self.note_removed(&partition.topic_partition);
             self.leaving.lock().insert(partition.topic_partition.clone());
-            if reason == Reason::TopicDeleted { partition.delete() } else { partition.retire() }
+            if reason_for(partition) == Reason::TopicDeleted { partition.delete() } else { partition.retire() }
         }
 
         let before = self.image();
         let is_same_history = strays::is_same_history(&before, image, self.host.id, self.host.broker_epoch);
         let remove = |partition: Arc<Partition>| {
+            let reason = reason_for(&partition);
             let known = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
             let is_ahead = known.is_some_and(|known| partition.reader().latest_epoch() > Some(known.leader_epoch));
             let (this, is_kept) = (Arc::clone(self), is_ahead || !is_same_history);
@@ -92,7 +105,7 @@ impl Replicas {
     }
 
     /// Notes a name for all log dirs: after a move, two of them list it. Call it when no new checkpoint can list the partition.
-    fn note_removed(&self, name: &TopicPartition) {
+    pub(super) fn note_removed(&self, name: &TopicPartition) {
         self.removed.iter().for_each(|removed| removed.add(name));
     }
 

@@ -1,0 +1,264 @@
+//! Creates the logs of new replicas while the broker runs, and opens logs again that lacked disk space or were repaired.
+//!
+//! Each log has a task of its own. A change of the metadata waits for these tasks as long as they make progress (`catching_up`).
+//! A task only opens the files. The task that applies the metadata then takes the log in, by the metadata of that later moment.
+//! Until then the replica is offline: it neither leads nor fetches, and no other log gets its name.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_metadata::image::{MetadataImage, TopicImage};
+use milena_protocol::{Timestamp, TopicPartition};
+use milena_storage::{LogConfig, StorageError};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use super::catching_up::join_unless_stuck;
+use super::finding::Key;
+use super::partition::Partition;
+use super::{Opening, Replicas, folded};
+use crate::env::spawn_blocking;
+
+/// Maximum threads that create logs in one log dir.
+const THREADS_MAX: usize = 16;
+
+/// A log that the broker is to create or open.
+#[derive(Debug, Clone)]
+pub(super) struct Wanted {
+    /// The metadata that asks for it.
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) topic: Arc<TopicImage>,
+    pub(super) index: i32,
+    pub(super) config: Arc<LogConfig>,
+    /// The log dir of an existing log.
+    pub(super) lies_in: Option<usize>,
+}
+
+impl Wanted {
+    fn key(&self) -> Key {
+        (self.topic.id, self.index)
+    }
+
+    fn name(&self) -> TopicPartition {
+        TopicPartition::new(Arc::clone(&self.topic.name), self.index)
+    }
+
+    fn folded_name(&self) -> TopicPartition {
+        folded(&self.topic.name, self.index)
+    }
+}
+
+/// The logs whose tasks have begun, and that are not taken in yet.
+#[derive(Debug)]
+pub(super) struct Creations {
+    /// [`Wanted::lies_in`] of each, by its folded name. Only the task that applies the metadata changes this.
+    under_way: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
+    /// Those whose tasks have ended, with or without a log.
+    ended: Mutex<Vec<(Wanted, Option<Arc<Partition>>)>>,
+    /// By log dir. Slow appends have other threads, so they do not queue behind the logs of a large topic.
+    threads: Vec<Semaphore>,
+}
+
+impl Creations {
+    pub(super) fn new(log_dirs: usize) -> Self {
+        let threads = (0..log_dirs).map(|_| Semaphore::new(THREADS_MAX)).collect();
+        Self { under_way: Mutex::default(), ended: Mutex::default(), threads }
+    }
+
+    /// Whether an existing log in this log dir is being opened.
+    pub(super) fn is_reopening_in(&self, log_dir: usize) -> bool {
+        self.under_way.lock().values().any(|lies_in| *lies_in == Some(log_dir))
+    }
+
+    fn is_under_way(&self, wanted: &Wanted) -> bool {
+        self.under_way.lock().contains_key(&wanted.folded_name())
+    }
+}
+
+impl Replicas {
+    /// Waits until [`Replicas::retry_for_room`] has work: a log has lacked room, is healed, or is late. Cancel-safe.
+    pub async fn has_waiting_logs(&self) {
+        while self.waiting_for_room.lock().is_empty() && self.creations.under_way.lock().is_empty() {
+            self.has_healed.notified().await;
+        }
+    }
+
+    /// Takes late logs in, and tries again those that wait. Never call it while [`Replicas::apply`] runs.
+    pub async fn retry_for_room(self: &Arc<Self>, now: Timestamp) {
+        let image = self.image();
+        self.take_in_ended(&image, now).await;
+
+        let mut new = Vec::new();
+        for wanted in self.waiting_logs(&image) {
+            match wanted.lies_in {
+                None => new.push(wanted),
+                Some(log_dir) if self.creations.is_reopening_in(log_dir) => {}
+                // Each is taken in at once: until then, new checkpoints omit it.
+                Some(_) => self.open_all(&image, vec![wanted], now).await,
+            }
+        }
+        self.open_all(&image, new, now).await;
+        self.host.following.wake();
+        self.host.caught_up.send_replace(());
+    }
+
+    /// The logs that wait and have no task. Forgets those that this broker no longer needs.
+    fn waiting_logs(&self, image: &Arc<MetadataImage>) -> Vec<Wanted> {
+        let mut wanted = Vec::new();
+        self.waiting_for_room.lock().retain(|&(topic_id, index), &mut lies_in| {
+            let Some(topic) = image.topics.by_id(topic_id) else { return false };
+            let is_ours = topic.partitions.get(&index).is_some_and(|it| it.replicas.contains(&self.host.id));
+            if is_ours {
+                let config = self.settings.log_config(image, &topic.name);
+                wanted.push(Wanted { image: Arc::clone(image), topic: Arc::clone(topic), index, config, lies_in });
+            }
+            is_ours
+        });
+        wanted.retain(|it| !self.creations.is_under_way(it));
+        wanted
+    }
+
+    /// Creates or opens logs, many at once, and takes in those that are not stuck.
+    pub(super) async fn open_all(
+        self: &Arc<Self>,
+        image: &Arc<MetadataImage>,
+        mut wanted: Vec<Wanted>,
+        now: Timestamp,
+    ) {
+        while !wanted.is_empty() {
+            let leaving: BTreeSet<_> = self.leaving.lock().iter().map(|it| folded(&it.topic, it.partition)).collect();
+            let must_wait = |it: &mut Wanted| {
+                self.creations.is_under_way(it) || (it.lies_in.is_none() && leaving.contains(&it.folded_name()))
+            };
+            for waiting in wanted.extract_if(.., must_wait) {
+                self.waiting_for_room.lock().insert(waiting.key(), waiting.lies_in);
+            }
+
+            // Two threads could both claim the directory of names that differ only in case. So those take turns.
+            let (mut tasks, mut namesakes) = (JoinSet::new(), Vec::new());
+            for wanted in wanted {
+                if self.creations.is_under_way(&wanted) {
+                    namesakes.push(wanted);
+                } else {
+                    self.creations.under_way.lock().insert(wanted.folded_name(), wanted.lies_in);
+                    tasks.spawn(Arc::clone(self).open_one(wanted, now));
+                }
+            }
+            join_unless_stuck(&mut tasks).await;
+            tasks.detach_all();
+            self.take_in_ended(image, now).await;
+            wanted = namesakes;
+        }
+    }
+
+    async fn open_one(self: Arc<Self>, wanted: Wanted, now: Timestamp) {
+        let partition = if let Some(log_dir) = wanted.lies_in {
+            let (this, Wanted { image, topic, index, config, .. }) = (Arc::clone(&self), wanted.clone());
+            let open = move || this.open_or_wait(&image, &topic, index, (log_dir, Opening::Existing), &config, now);
+            spawn_blocking(open).await.ok().flatten()
+        } else {
+            self.create(&wanted, now).await
+        };
+        self.creations.ended.lock().push((wanted, partition));
+    }
+
+    /// Creates a log in the first log dir that takes it; `None` if none does.
+    async fn create(self: &Arc<Self>, wanted: &Wanted, now: Timestamp) -> Option<Arc<Partition>> {
+        // A log dir that hangs is tried again later, as a full one is.
+        let progress = |log_dir: usize| &self.directories.get(log_dir).health.progress;
+        let mut tried: Vec<usize> = (0..self.directories.len()).filter(|log_dir| progress(*log_dir).hangs()).collect();
+        let (name, mut is_full) = (wanted.name(), !tried.is_empty());
+        while let Some(log_dir) = self.directories.choose(&name, &tried) {
+            let created = tokio::select! {
+                biased;
+                () = progress(log_dir).hanging() => None,
+                _thread = self.creations.threads[log_dir].acquire() => {
+                    let (this, wanted) = (Arc::clone(self), wanted.clone());
+                    spawn_blocking(move || this.create_in(log_dir, &wanted, now)).await.ok().flatten()
+                }
+            };
+            match created {
+                Some(Ok(partition)) => {
+                    let path = self.directories.path(log_dir).join(name.to_string());
+                    tracing::info!(target: "kafka.log.LogManager", "Created log for partition {name} in {}", path.display());
+                    return Some(partition);
+                }
+                Some(Err(error)) => is_full |= self.on_failure(&wanted.topic, wanted.index, &error),
+                None => is_full = true,
+            }
+            self.directories.forget(log_dir);
+            tried.push(log_dir);
+        }
+
+        if tried.is_empty() {
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Cannot create a replica of {name}: no log dir is available"
+            );
+        }
+        if is_full {
+            self.waiting_for_room.lock().insert(wanted.key(), None);
+        }
+        None
+    }
+
+    /// Blocks for the disk. `None` if the checkpoints may list an earlier log with this name, and cannot be written.
+    fn create_in(
+        &self,
+        log_dir: usize,
+        wanted: &Wanted,
+        now: Timestamp,
+    ) -> Option<Result<Arc<Partition>, StorageError>> {
+        let Wanted { image, topic, index, config, .. } = wanted;
+        let _write = self.directories.get(log_dir).health.progress.begin_write();
+        let write_checkpoints = || self.directories.write_checkpoints(log_dir, &self.all());
+        let is_free = self.removed[log_dir].release(&wanted.name(), write_checkpoints);
+        is_free.then(|| self.open_partition(image, topic, *index, (log_dir, Opening::New), config, now))
+    }
+
+    /// Lets the logs whose tasks have ended act on `image`, or gives them up if this broker no longer has their replicas.
+    async fn take_in_ended(self: &Arc<Self>, image: &Arc<MetadataImage>, now: Timestamp) {
+        let ended = std::mem::take(&mut *self.creations.ended.lock());
+        let (mut opened, mut behind, mut unwanted) = (Vec::new(), Vec::new(), Vec::new());
+        for (wanted, partition) in ended {
+            self.creations.under_way.lock().remove(&wanted.folded_name());
+            let registration = image.topics.partition_by_id(wanted.topic.id, wanted.index);
+            let Some(registration) = registration.filter(|it| it.replicas.contains(&self.host.id)) else {
+                self.host.forget_findings(wanted.key());
+                if wanted.lies_in.is_none() {
+                    unwanted.extend(partition);
+                } else {
+                    // It may have the last copy of some records. It stays, and the next startup quarantines it.
+                    self.directories.forget_unopened(&wanted.name());
+                    self.note_removed(&wanted.name());
+                }
+                continue;
+            };
+            let Some(partition) = partition else { continue };
+
+            self.waiting_for_room.lock().remove(&wanted.key());
+            if wanted.lies_in.is_none() {
+                if registration.is_newcomer(self.host.id) {
+                    partition.repair_state.note_added(registration.leader_epoch);
+                }
+                self.trust_if_in_sync(&partition, registration);
+            }
+            let is_behind = wanted.image.offset != image.offset && self.offer_current_config(&partition, image);
+            if partition.offer_metadata(registration, image) || is_behind {
+                behind.push(Arc::clone(&partition));
+            }
+            opened.push(partition);
+        }
+        self.take_in(opened);
+        tokio::join!(self.remove(image, unwanted, now), self.catch_up(behind));
+    }
+
+    /// A late log may have missed a change of its config. Returns whether it must catch up.
+    fn offer_current_config(&self, partition: &Partition, image: &MetadataImage) -> bool {
+        let topic = &partition.topic_partition.topic;
+        let config = self.settings.log_config(image, topic);
+        let replication = self.replication(image, topic, &config);
+        partition.offer_config(config, replication, self.settings.producer_id_expiration_ms(image))
+    }
+}
