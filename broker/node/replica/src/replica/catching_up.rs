@@ -4,6 +4,7 @@
 //! that hangs. A task that is late ends when its disk answers.
 
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -29,7 +30,7 @@ impl Replicas {
         let (mut awaited, mut late) = (JoinSet::new(), JoinSet::new());
         for partition in partitions {
             let tasks = if partition.progress().hangs() { &mut late } else { &mut awaited };
-            tasks.spawn(work(partition));
+            tasks.spawn(self.on_disk_thread(partition.log_dir(), work(partition)));
         }
         join_unless_stuck(&mut awaited).await;
 
@@ -42,6 +43,24 @@ impl Replicas {
                     host.caught_up.send_replace(());
                 }
             });
+        }
+    }
+
+    /// Runs `work` on a blocking thread until it has to wait, and from then on as a task. Usually the append lock is free, and it
+    /// ends there. A task would hand its runtime thread over for each partition, which starts a new thread on a busy machine.
+    fn on_disk_thread<F>(&self, log_dir: usize, work: F) -> impl Future<Output = ()> + use<F>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (threads, mut work) = (Arc::clone(&self.threads), Box::pin(work));
+        let begin = move || work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending().then_some(work);
+        async move {
+            let thread = threads[log_dir].acquire().await;
+            let rest = crate::env::spawn_blocking(begin).await;
+            drop(thread);
+            if let Ok(Some(rest)) = rest {
+                rest.await;
+            }
         }
     }
 

@@ -11,7 +11,6 @@ use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::{Timestamp, TopicPartition};
 use milena_storage::{LogConfig, StorageError};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::catching_up::join_unless_stuck;
@@ -19,9 +18,6 @@ use super::finding::Key;
 use super::partition::Partition;
 use super::{Opening, Replicas, folded};
 use crate::env::spawn_blocking;
-
-/// Maximum threads that create logs in one log dir.
-const THREADS_MAX: usize = 16;
 
 /// A log that the broker is to create or open.
 #[derive(Debug, Clone)]
@@ -50,22 +46,15 @@ impl Wanted {
 }
 
 /// The logs whose tasks have begun, and that are not taken in yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Creations {
     /// [`Wanted::lies_in`] of each, by its folded name. Only the task that applies the metadata changes this.
     under_way: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
     /// Those whose tasks have ended, with or without a log.
     ended: Mutex<Vec<(Wanted, Option<Arc<Partition>>)>>,
-    /// By log dir. Slow appends have other threads, so they do not queue behind the logs of a large topic.
-    threads: Vec<Semaphore>,
 }
 
 impl Creations {
-    pub(super) fn new(log_dirs: usize) -> Self {
-        let threads = (0..log_dirs).map(|_| Semaphore::new(THREADS_MAX)).collect();
-        Self { under_way: Mutex::default(), ended: Mutex::default(), threads }
-    }
-
     /// Whether an existing log in this log dir is being opened.
     pub(super) fn is_reopening_in(&self, log_dir: usize) -> bool {
         self.under_way.lock().values().any(|lies_in| *lies_in == Some(log_dir))
@@ -173,7 +162,7 @@ impl Replicas {
             let created = tokio::select! {
                 biased;
                 () = progress(log_dir).hanging() => None,
-                _thread = self.creations.threads[log_dir].acquire() => {
+                _thread = self.threads[log_dir].acquire() => {
                     let (this, wanted) = (Arc::clone(self), wanted.clone());
                     spawn_blocking(move || this.create_in(log_dir, &wanted, now)).await.ok().flatten()
                 }

@@ -50,7 +50,7 @@ use milena_partition_core::Settings;
 use milena_protocol::{Timestamp, TopicPartition};
 use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use uuid::Uuid;
 
 use creation::{Creations, Wanted};
@@ -62,6 +62,9 @@ use parallel::{in_parallel, side_by_side};
 use partition::{Partition, Refusal, mirror_phase};
 use removed_names::RemovedNames;
 use unproven::UnprovenLogs;
+
+/// Maximum threads that work on one log dir for changes of the metadata.
+const THREADS_MAX: usize = 16;
 
 /// The configuration a topic's logs act on, as the metadata and this broker's own settings make it.
 pub trait TopicSettings: Send + Sync + std::fmt::Debug {
@@ -137,6 +140,8 @@ pub struct Replicas {
     /// A healed log was added to those.
     has_healed: Notify,
     creations: Creations,
+    /// For each log dir, the threads that changes of the metadata may use. Slow appends have others, and do not queue behind these.
+    threads: Arc<[Semaphore]>,
     /// The logs that have left this broker, until another one shows their records.
     pub(crate) unproven: UnprovenLogs,
     /// For each log dir, the partitions that are gone and that its checkpoints may still list.
@@ -156,7 +161,7 @@ impl Replicas {
         let replicas = Self {
             applied: watch::Sender::new(host.image().offset),
             removed: directories.iter().map(|_| RemovedNames::default()).collect(),
-            creations: Creations::new(directories.len()),
+            threads: directories.iter().map(|_| Semaphore::new(THREADS_MAX)).collect(),
             host,
             settings,
             directories,
@@ -165,6 +170,7 @@ impl Replicas {
             moves: Moves::default(),
             waiting_for_room: Mutex::default(),
             has_healed: Notify::new(),
+            creations: Creations::default(),
             unproven: UnprovenLogs::default(),
             leaving: Mutex::default(),
         };
