@@ -425,8 +425,9 @@ mod tests {
         let only = ["whole-page".to_owned()];
         let named = crate::bench::named(&only).unwrap();
         for row in rows_of_both_pages() {
-            let with_sizes = growth::ALL.iter().map(|(id, ..)| *id).find(|id| row.workload.starts_with(id));
-            assert!(named.contains(&with_sizes.unwrap_or(row.workload.trim_end_matches("/low"))), "{}", row.workload);
+            let mut with_variants = growth::ALL.iter().map(|(id, ..)| *id).chain([crate::bench::perf_tools::ID]);
+            let whole = with_variants.find(|id| row.workload.starts_with(id));
+            assert!(named.contains(&whole.unwrap_or(row.workload.trim_end_matches("/low"))), "{}", row.workload);
         }
     }
 
