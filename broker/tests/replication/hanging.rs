@@ -12,6 +12,9 @@ use super::*;
 use crate::support::InProcess;
 use disk::{Calls, HangingDisk};
 
+/// With these keys, no log dir counts as hanging, and no follower leaves the ISR.
+const NEVER_HANGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
+
 struct Hanging {
     disk: HangingDisk,
     _node: InProcess,

@@ -74,7 +74,7 @@ fn a_crash_keeps_the_records_of_a_topic_whose_namesake_had_left_the_log_dir() {
     let disks = with_deleted_records("/one,/two");
     let broker = start(&disks, "/one,/two");
     let replicas = Arc::clone(&broker.node().replicas);
-    replicas.alter_log_dir(&TopicPartition::new("t", 0), "/two").unwrap();
+    crate::support::runtime(2).block_on(replicas.alter_log_dir(&TopicPartition::new("t", 0), "/two")).unwrap();
     until_equal(&1, move || replicas.all()[0].log_dir());
     check_successor(broker, &disks, "/one,/two");
 }
@@ -87,4 +87,17 @@ fn a_crash_keeps_the_records_of_a_topic_whose_namesake_could_not_be_opened() {
     let broker = start(&disks, "/one");
     assert!(broker.node().replicas.all().is_empty());
     check_successor(broker, &disks, "/one");
+}
+
+/// A creation or a truncation wrote the checkpoints during a shutdown, and they omitted the logs that were closed already.
+#[test]
+fn a_checkpoint_during_a_shutdown_lists_the_closed_logs() {
+    let disks = with_deleted_records("/one");
+    let broker = start(&disks, "/one");
+    let replicas = &broker.node().replicas;
+    let partition = replicas.all().remove(0);
+
+    partition.retire();
+    replicas.write_bounds(&partition).unwrap();
+    assert_eq!(disks.logs.bytes(Path::new("/one/log-start-offset-checkpoint")).unwrap(), b"0\n1\nt 0 2\n");
 }

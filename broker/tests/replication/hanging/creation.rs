@@ -86,3 +86,20 @@ fn a_large_topic_blocks_few_threads_and_its_other_logs_go_to_the_healthy_log_dir
         node.until_served(1, "large", index);
     }
 }
+
+/// After two seconds the new replicas were reported as lost, and a new leader waited for the threads of the creations.
+#[test]
+fn slow_creations_cost_no_replica_and_delay_no_failover() {
+    let node = Hanging::start_with(&format!("{NEVER_HANGS}log.dirs=DIR\n"));
+    node.create(TOPIC, 1, &[2, 1]);
+    node.until_served(2, TOPIC, 0);
+    node.disk.hang(&node.log_dir_of(TOPIC, 0), Calls::All);
+    node.create("slow", 40, &[2, 1]);
+    until("the creations block", || (node.disk.blocked_threads_max() >= 16).then_some(()));
+    node.disk.let_new_calls_pass();
+
+    node.cluster.reassign(&[1]);
+    node.until_served(1, TOPIC, 0);
+    let described = node.cluster.run("topics --describe --topic slow");
+    assert_eq!(described.matches("Isr: 2,1").count(), 40, "{described}");
+}

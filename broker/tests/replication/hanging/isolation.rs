@@ -2,7 +2,6 @@
 
 use super::*;
 
-const NEVER_HANGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
 /// Two of these records do not fit into one segment.
 const LARGE_BYTES: usize = 600_000;
 

@@ -11,12 +11,13 @@ use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::{Timestamp, TopicPartition};
 use milena_storage::{LogConfig, StorageError};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::catching_up::join_unless_stuck;
 use super::finding::Key;
 use super::partition::Partition;
-use super::{Opening, Replicas, folded};
+use super::{Opening, Replicas, THREADS_MAX, folded};
 use crate::env::spawn_blocking;
 
 /// A log that the broker is to create or open.
@@ -46,8 +47,10 @@ impl Wanted {
 }
 
 /// The logs whose tasks have begun, and that are not taken in yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Creations {
+    /// By log dir. A failover has other threads, so it does not queue behind slow creations.
+    threads: Vec<Semaphore>,
     /// [`Wanted::lies_in`] of each, by its folded name. Only the task that applies the metadata changes this.
     under_way: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
     /// Those whose tasks have ended, with or without a log.
@@ -55,6 +58,21 @@ pub(super) struct Creations {
 }
 
 impl Creations {
+    pub(super) fn new(log_dirs: usize) -> Self {
+        let threads = (0..log_dirs).map(|_| Semaphore::new(THREADS_MAX)).collect();
+        Self { threads, under_way: Mutex::default(), ended: Mutex::default() }
+    }
+
+    /// Cancels the creations that still wait for a thread.
+    pub(super) fn stop(&self) {
+        self.threads.iter().for_each(Semaphore::close);
+    }
+
+    /// Whether a new log with this name is being created.
+    pub(super) fn is_creating(&self, topic: &str, index: i32) -> bool {
+        self.under_way.lock().get(&folded(topic, index)) == Some(&None)
+    }
+
     /// Whether an existing log in this log dir is being opened.
     pub(super) fn is_reopening_in(&self, log_dir: usize) -> bool {
         self.under_way.lock().values().any(|lies_in| *lies_in == Some(log_dir))
@@ -83,7 +101,6 @@ impl Replicas {
             match wanted.lies_in {
                 None => new.push(wanted),
                 Some(log_dir) if self.creations.is_reopening_in(log_dir) => {}
-                // Each is taken in at once: until then, new checkpoints omit it.
                 Some(_) => self.open_all(&image, vec![wanted], now).await,
             }
         }
@@ -162,7 +179,9 @@ impl Replicas {
             let created = tokio::select! {
                 biased;
                 () = progress(log_dir).hanging() => None,
-                _thread = self.threads[log_dir].acquire() => {
+                thread = self.creations.threads[log_dir].acquire() => {
+                    // It fails when the broker stops.
+                    let _thread = thread.ok()?;
                     let (this, wanted) = (Arc::clone(self), wanted.clone());
                     spawn_blocking(move || this.create_in(log_dir, &wanted, now)).await.ok().flatten()
                 }
@@ -224,7 +243,10 @@ impl Replicas {
                 }
                 continue;
             };
-            let Some(partition) = partition else { continue };
+            let Some(partition) = partition else {
+                self.host.unreported.add([wanted.topic.id]);
+                continue;
+            };
 
             self.waiting_for_room.lock().remove(&wanted.key());
             if wanted.lies_in.is_none() {
@@ -232,6 +254,9 @@ impl Replicas {
                     partition.repair_state.note_added(registration.leader_epoch);
                 }
                 self.trust_if_in_sync(&partition, registration);
+            } else {
+                // Until now, checkpoints have kept the entries that the log had before it was opened.
+                self.directories.forget_unopened(&wanted.name());
             }
             let is_behind = wanted.image.offset != image.offset && self.offer_current_config(&partition, image);
             if partition.offer_metadata(registration, image) || is_behind {

@@ -422,11 +422,10 @@ impl Directories {
             self.all[log_dir].unopened.lock().insert(name.clone());
             self.on_open_failure(log_dir, error);
         })?;
-        self.all[log_dir].unopened.lock().remove(&name);
         Ok(OpenedLog { high_watermark: checkpointed.flatten().unwrap_or(0), ..opened })
     }
 
-    /// Lets new checkpoints omit a deleted partition whose log could not be opened. Returns whether there was such a log.
+    /// Lets new checkpoints drop the old entries of a log that could not be opened. Returns whether there was such a log.
     pub(super) fn forget_unopened(&self, partition: &TopicPartition) -> bool {
         self.iter().filter(|directory| directory.unopened.lock().remove(partition)).count() > 0
     }

@@ -63,7 +63,7 @@ use partition::{Partition, Refusal, mirror_phase};
 use removed_names::RemovedNames;
 use unproven::UnprovenLogs;
 
-/// Maximum threads that work on one log dir for changes of the metadata.
+/// Maximum threads that create logs in one log dir. As many others apply metadata changes to its existing logs.
 const THREADS_MAX: usize = 16;
 
 /// The configuration a topic's logs act on, as the metadata and this broker's own settings make it.
@@ -161,6 +161,7 @@ impl Replicas {
         let replicas = Self {
             applied: watch::Sender::new(host.image().offset),
             removed: directories.iter().map(|_| RemovedNames::default()).collect(),
+            creations: Creations::new(directories.len()),
             threads: directories.iter().map(|_| Semaphore::new(THREADS_MAX)).collect(),
             host,
             settings,
@@ -170,7 +171,6 @@ impl Replicas {
             moves: Moves::default(),
             waiting_for_room: Mutex::default(),
             has_healed: Notify::new(),
-            creations: Creations::default(),
             unproven: UnprovenLogs::default(),
             leaving: Mutex::default(),
         };
@@ -241,11 +241,11 @@ impl Replicas {
         self.topics.load().get(&topic_id).cloned()
     }
 
-    /// Every hosted partition, without those that are being deleted.
+    /// Every hosted partition, without those that are being deleted. A shutdown removes none: a late checkpoint must list them.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics.load();
         let hosted = topics.values().flat_map(|partitions| partitions.values());
-        hosted.filter(|partition| !partition.is_retired()).map(Arc::clone).collect()
+        hosted.filter(|partition| !partition.is_removed.load(Ordering::Acquire)).map(Arc::clone).collect()
     }
 
     /// The log dirs.
@@ -433,6 +433,7 @@ impl Replicas {
 
     /// Flushes and closes every log, writes the checkpoints and the clean shutdown marks.
     pub fn close(&self, broker_epoch: i64, now: Timestamp) {
+        self.creations.stop();
         let partitions = self.all();
         self.store_integrity();
         self.directories.stop_committers();

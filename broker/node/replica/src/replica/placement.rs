@@ -46,6 +46,7 @@ impl Replicas {
             let hosted = hosted.get(&topic.id);
             for (index, registration) in &topic.partitions {
                 let Some(assigned) = registration.directory(self.host.id) else { continue };
+                let has_other_in_sync = registration.isr.len() >= 2 && registration.isr.contains(&self.host.id);
                 let actual = match hosted.and_then(|partitions| partitions.get(index)) {
                     Some(partition) if partition.is_retired() => continue,
                     Some(_) if self.withholds(&image, topic, *index) => LOST_DIRECTORY,
@@ -55,12 +56,18 @@ impl Replicas {
                         if partition.progress().hangs()
                             || partition.tier_state.gives_way(registration.leader_epoch) =>
                     {
-                        if registration.isr.len() < 2 || !registration.isr.contains(&self.host.id) {
+                        if !has_other_in_sync {
                             continue;
                         }
                         LOST_DIRECTORY
                     }
                     Some(partition) if !partition.has_failed_alone() => self.directories.get(partition.log_dir()).id,
+                    // A creation that is only slow has not failed.
+                    None if self.creations.is_creating(&topic.name, *index)
+                        && !(has_other_in_sync && self.host.any_hangs()) =>
+                    {
+                        continue;
+                    }
                     _ if broker.has_online_directory(assigned) => LOST_DIRECTORY,
                     // It must leave the ELR before it gets an empty log. A controller of an older release reads no report of a loss.
                     None if registration.has_leader()
