@@ -1,6 +1,7 @@
 //! W90: three nodes under a load that people run. Brokers and Java's clients share both cores.
 //!
 //! Each program gets one cluster with two listeners and three topics. The loads take turns, and the replicas fetch without TLS.
+//! W95 repeats the synced load on ext4 with a journal.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +17,7 @@ use super::{
     syncs::{self, EACH_RECORD},
     warm_up::{self, Cost},
 };
-use crate::{Outcome, bench::shell::say};
+use crate::{Outcome, bench::shell::say, faults::loop_disk::LoopDisk};
 
 const NODES: usize = 3;
 const LOW_RATE: u32 = 1_000;
@@ -34,6 +35,7 @@ const LATENCY_LIMIT_MS: f64 = 100.0;
 const FIRST_RATE: u32 = 20_000;
 const SEARCH_STEPS: usize = 6;
 const SEARCH_STEP_SECONDS: f64 = 4.0;
+const JOURNAL_DISK_MEBIBYTES: u64 = 16 << 10;
 
 /// Makes `SteadyLoad` name no partition for a record. The producer then uses its default partitioner.
 const STICKY: &str = "partitioner.ignore.keys=true";
@@ -53,6 +55,7 @@ const PLAIN: Load = Load {
 };
 const ENCRYPTED: Load = Load { id: "W90/tls", topic: "encrypted", settings: &[STICKY, TLS], ..PLAIN };
 const SYNCED: Load = Load { id: "W90/synced", topic: "synced", configs: &[SMALL_SEGMENTS, EACH_RECORD], ..PLAIN };
+const JOURNALED: Load = Load { id: "W95", ..SYNCED };
 const LOADS: [Load; 3] = [PLAIN, ENCRYPTED, SYNCED];
 /// The id of each reading, its place in [`LOADS`], and its rate.
 const READINGS: [(&str, usize, u32); 5] = [
@@ -68,7 +71,7 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     let (disk, dir) = (SlowDisk::new(&runs.dir)?, runs.dir.join(format!("{contender:?}")));
     let nodes = Broker::start_on_both_cores(&disk.under(program), &dir, NODES, RETENTION)?;
     let mut clients = LOADS.iter().map(|load| Clients::start(runs, &nodes, load)).collect::<Outcome<Vec<_>>>()?;
-    warm_up(runs, *contender, &nodes, &mut clients)?;
+    warm_up(runs, *contender, &nodes, &LOADS, &mut clients)?;
 
     for (workload, load, rate) in (0..*rounds).flat_map(|_| READINGS) {
         let seconds = if workload == PLAIN.id { MAIN_READING_SECONDS } else { READING_SECONDS };
@@ -101,14 +104,40 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     nodes.into_iter().try_for_each(Broker::kill)
 }
 
-fn warm_up(runs: &mut Runs, contender: Contender, nodes: &[Broker], clients: &mut [Clients]) -> Outcome {
+pub(super) fn with_a_journal(growth: &mut Growth<'_>) -> Outcome {
+    let Growth { runs, contender, program, rounds } = growth;
+    let disk = LoopDisk::create(JOURNAL_DISK_MEBIBYTES)?;
+    let dir = disk.log_dir()?;
+    let nodes = Broker::start_on_both_cores(program, &dir, NODES, RETENTION)?;
+    let mut clients = [Clients::start(runs, &nodes, &JOURNALED)?];
+    warm_up(runs, *contender, &nodes, &[JOURNALED], &mut clients)?;
+
+    for _ in 0..*rounds {
+        prepare(runs, JOURNALED.rate, READING_SECONDS)?;
+        clients[0].step(JOURNALED.rate, READING_SECONDS)?.record(runs, *contender, JOURNALED.id);
+    }
+    let metric = Metric { workload: JOURNALED.id, name: "a bare fdatasync", unit: "ms" };
+    runs.report.add(*contender, None, metric, syncs::bare_sync_ms(&dir)?);
+
+    drop(clients);
+    nodes.into_iter().try_for_each(Broker::kill)
+}
+
+fn warm_up(
+    runs: &mut Runs,
+    contender: Contender,
+    nodes: &[Broker],
+    loads: &[Load],
+    clients: &mut [Clients],
+) -> Outcome {
     if contender != Contender::Milena {
         let read = |_: &mut Runs, id: &str| {
-            let load = LOADS.iter().position(|load| load.id == id).ok_or("no such load")?;
+            let load = loads.iter().position(|load| load.id == id).ok_or("no such load")?;
             let step = clients[load].step(PLAIN.rate, WARM_UP_READING_SECONDS)?;
             Ok(Cost::of(&step.brokers, step.records / 1e6, "µs/record"))
         };
-        return warm_up::run(runs, nodes, &LOADS.map(|load| load.id), WARM_UP_LIMIT, read, |_| Ok(()));
+        let ids: Vec<_> = loads.iter().map(|load| load.id).collect();
+        return warm_up::run(runs, nodes, &ids, WARM_UP_LIMIT, read, |_| Ok(()));
     }
     let started = Instant::now();
     while !runs.quick && started.elapsed() < CLIENTS_WARM_UP {

@@ -53,6 +53,7 @@ pub(super) const WORKLOADS: &[(&str, &str)] = &[
     ("busy-disk", "W92"),
     ("slow-log-dir", "W93"),
     ("perf-tools", "W94"),
+    ("journal", "W95"),
     ("tls", "W-TLS"),
 ];
 

@@ -315,7 +315,8 @@ fn environment(run: &Value) -> String {
         (&run["cores"], kilobytes / 1024.0 / 1024.0, kernel.split('-').next().unwrap_or(""));
     let kafka =
         run["kafka"].as_str().map(|it| format!(", {}, Apache Kafka {it}", text(&run["java"]))).unwrap_or_default();
-    format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, librdkafka {librdkafka}{kafka}")
+    let disk = run["file_system"].as_str().map(|it| format!(", {it}")).unwrap_or_default();
+    format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}{disk}, librdkafka {librdkafka}{kafka}")
 }
 
 /// A list item with the commit and the command of a run, and the number of its dropped rounds and failures, if any.
