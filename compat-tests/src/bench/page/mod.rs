@@ -454,7 +454,8 @@ mod tests {
         let more_is_better =
             ["throughput", "requests", "records", "transactions", "highest rate", "read from the device"];
         // These metrics describe the machine, or only explain other metrics.
-        let of_the_machine = ["a bare fdatasync", "the device alone", "not in the page cache"];
+        let of_the_machine =
+            ["a bare fdatasync", "the device alone", "not in the page cache", "longest pause of the machine"];
         let explanations = ["client CPU", "CPU in overload", "outside the kernel", "syncs"];
 
         let metric = figure.metric.as_str();

@@ -44,6 +44,7 @@ pub(super) const CHARTS: [Chart; 2] = [
         title: "Milena and Apache Kafka (lower is better)",
         rows: &[
             row("W90", CORE, "3 nodes, 5,000 records/s: CPU"),
+            row("W94", CORE, "3 nodes, Kafka's own load tools: CPU"),
             row("W90/tls", CORE, "3 nodes with TLS: CPU"),
             row("W90/synced", CORE, "3 nodes, syncing each write: CPU"),
             row("W90", P99, "3 nodes: end-to-end latency, p99"),
