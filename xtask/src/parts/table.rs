@@ -202,7 +202,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "search",
         when: When::Nightly,
-        tools: &[Librdkafka, Faults, Kafka, Seaweedfs],
+        tools: &[Librdkafka, Faults, Kafka, FranzGo, Seaweedfs],
         input: Optimised,
         minutes: 55,
         steps: &[

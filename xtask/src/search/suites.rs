@@ -1,6 +1,6 @@
 //! The suites of the search. Each takes a seed, and one round of it takes a minute or two.
 
-use crate::tools::Tool::{self, Faults, Kafka, Librdkafka, Seaweedfs};
+use crate::tools::Tool::{self, Faults, FranzGo, Kafka, Librdkafka, Seaweedfs};
 
 /// One row of the table.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(super) const SUITES: &[Suite] = &[
     real("cluster", "compat cluster-faults --rounds 1", CLUSTER),
     real("joined-full-load", "compat cluster-faults --joined --milena-leads --rounds 1", CLUSTER),
     real("corruption-tiered", "compat cluster-faults --damage --tiered --rounds 1", CLUSTER),
-    real("mirror", "compat mirroring --only groups-under-kills", CLUSTER),
+    real("mirror", "compat mirroring --only groups-under-kills", &[Librdkafka, Faults, Kafka, FranzGo]),
     real("disks", "compat faults --rounds 2 --log", &[Librdkafka, Faults]),
     real("cluster-groups", "compat cluster-faults --groups --rounds 1", CLUSTER),
     real("tiering", "compat tiering", &[Librdkafka, Kafka, Seaweedfs]),
