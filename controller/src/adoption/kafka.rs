@@ -21,6 +21,17 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// `None` if no Apache Kafka answers.
 pub(super) async fn look(connector: &Connector, host: &str, port: u16) -> Option<Heard> {
+    let mut stream = connect(connector, host, port).await?;
+    let log = TopicData::default()
+        .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
+        .with_partitions(vec![PartitionData::default()]);
+    let quorum = call(&mut stream, &DescribeQuorumRequest::default().with_topics(vec![log]), 0).await;
+    let partition = quorum.and_then(|mut quorum| quorum.topics.pop()?.partitions.pop());
+    Some(Heard::Kafka { leader_epoch: partition.filter(|it| it.error_code == 0).map(|it| it.leader_epoch) })
+}
+
+/// A connection, if an Apache Kafka answers.
+pub(crate) async fn connect(connector: &Connector, host: &str, port: u16) -> Option<PeerStream> {
     let mut stream = connector.open(host, port).await.ok()?;
     let versions = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("milena"))
@@ -30,16 +41,7 @@ pub(super) async fn look(connector: &Connector, host: &str, port: u16) -> Option
         Some(answer) => answer.supported_features,
         None => call(&mut stream, &versions, 3).await?.supported_features,
     };
-    if features.iter().any(|feature| &*feature.name == MILENA_VERSION) {
-        return None;
-    }
-
-    let log = TopicData::default()
-        .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
-        .with_partitions(vec![PartitionData::default()]);
-    let quorum = call(&mut stream, &DescribeQuorumRequest::default().with_topics(vec![log]), 0).await;
-    let partition = quorum.and_then(|mut quorum| quorum.topics.pop()?.partitions.pop());
-    Some(Heard::Kafka { leader_epoch: partition.filter(|it| it.error_code == 0).map(|it| it.leader_epoch) })
+    features.iter().all(|feature| &*feature.name != MILENA_VERSION).then_some(stream)
 }
 
 async fn call<R: Request>(stream: &mut PeerStream, request: &R, version: i16) -> Option<R::Response> {

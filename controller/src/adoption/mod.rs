@@ -11,7 +11,7 @@
 
 mod decide;
 mod exchange;
-mod kafka;
+pub(crate) mod kafka;
 mod note;
 
 use std::{

@@ -171,6 +171,14 @@ impl Link {
         port: u16,
         hello: &Hello,
     ) -> Result<(PeerStream, Option<Result<Welcome, Refusal>>), LinkError> {
+        if Box::pin(peers.kafka_addresses.is_kafka(&peers.connector, host, port)).await {
+            let advice = match peers.role {
+                Role::Observer => "this broker needs adoption.join=true",
+                Role::Voter => "Milena cannot vote in its quorum",
+            };
+            return Err(LinkError::NotSent(format!("{host}:{port} is an Apache Kafka controller, so {advice}")));
+        }
+
         let opening = async {
             let mut stream = peers.connector.open(host, port).await?;
             let greeting = async {
@@ -184,14 +192,12 @@ impl Link {
             if error.kind() == io::ErrorKind::PermissionDenied {
                 peers.refusals.note_failed_authentication(&format!("{host}:{port}"), &error.to_string());
             }
-            // Kafka's controller cannot read the greeting, and closes the connection.
-            let may_be_kafka = peers.role == Role::Observer && error.kind() == io::ErrorKind::UnexpectedEof;
-            let hint = if may_be_kafka {
-                "; if it is an Apache Kafka controller, this broker needs adoption.join=true"
-            } else {
-                ""
-            };
-            LinkError::NotSent(format!("{error}{hint}"))
+            // Kafka's controller cannot read the greeting, and closes the connection. So does a Milena that is stopping.
+            let is_closed = matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
+            if is_closed && !peers.profiles.has_any() {
+                peers.kafka_addresses.suspect(host, port);
+            }
+            LinkError::NotSent(error.to_string())
         })
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod deaths;
 pub(crate) mod fields;
 pub(crate) mod greeting;
 mod incarnations;
+mod kafka_addresses;
 pub(crate) mod lasting;
 pub(crate) mod link;
 pub(crate) mod message;
@@ -42,6 +43,7 @@ use crate::{
         deaths::Departures,
         greeting::Welcome,
         incarnations::Incarnations,
+        kafka_addresses::KafkaAddresses,
         lasting::Lasting,
         message::Role,
         observers::Observers,
@@ -105,6 +107,7 @@ pub(crate) struct Peers {
     pub(crate) refusals: Refusals,
     pub(crate) statistics: Arc<Statistics>,
     incarnations: Incarnations,
+    kafka_addresses: KafkaAddresses,
     turned_away: TurnedAway,
     published: Arc<Published>,
 }
@@ -138,6 +141,7 @@ impl Peers {
             refusals: Refusals::new(config.registration_timeout),
             statistics: Arc::default(),
             incarnations: Incarnations::default(),
+            kafka_addresses: KafkaAddresses::default(),
             turned_away: TurnedAway::default(),
             published,
         })

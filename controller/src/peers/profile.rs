@@ -129,6 +129,11 @@ impl Profile {
 pub(crate) struct Profiles(Mutex<BTreeMap<i32, Profile>>);
 
 impl Profiles {
+    /// Whether this node has talked to any other Milena since its start.
+    pub(super) fn has_any(&self) -> bool {
+        !self.0.lock().is_empty()
+    }
+
     pub(super) fn note(&self, node_id: i32, profile: &Profile) {
         let mut profiles = self.0.lock();
         if profiles.len() < NODES_MAX || profiles.contains_key(&node_id) {
