@@ -11,5 +11,6 @@ mod registry;
 pub use milena_config as config;
 pub use milena_replica::{brokers, env, fetch, replica, store_access};
 pub use milena_server::{
-    Broker, StartError, StoppedNode, coordinators, handlers, logging, mirroring, node, release, sasl, server, share,
+    Broker, Checks, StartError, StoppedNode, coordinators, handlers, logging, mirroring, node, release, sasl, server,
+    share,
 };

@@ -5,6 +5,7 @@ mod member;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use milena_metadata::kraft::Purpose;
 use milena_metadata::{Call, MetadataImage, Sender};
 use milena_net::listener::ListenerError;
 use milena_storage::{disk::Disk, env::Env};
@@ -133,10 +134,11 @@ impl Controller {
     }
 
     /// Follows the controllers of a running Apache Kafka, and returns with their current metadata. It changes nothing by itself.
-    pub fn join(config: ControllerConfig) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(async {
+    pub fn join(config: ControllerConfig, purpose: Purpose) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
             let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
-            let observer = Observer::start(config, Arc::clone(&published)).await.map_err(StartError::Joining)?;
+            let observer =
+                Observer::start(config, purpose, Arc::clone(&published)).await.map_err(StartError::Joining)?;
             Ok(Self { published, back_end: BackEnd::Kafka(Arc::new(observer)) })
         })
     }

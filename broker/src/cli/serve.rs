@@ -191,7 +191,10 @@ fn explained(error: StartError) -> String {
 fn note_addresses_as_reached(config: &ServerConfig) {
     let as_reached = config.listeners.iter().filter(|listener| listener.advertised == Advertised::AsReached);
     let names: Vec<&str> = as_reached.map(|listener| listener.name.as_str()).collect();
-    if let Some(first) = names.first() {
+    // A joined broker advertises the canonical name, as Kafka does.
+    if let Some(first) = names.first()
+        && !config.joins_kafka()
+    {
         tracing::info!(
             target: "kafka.server.KafkaConfig",
             "the listeners {names} have no advertised address, so the broker advertises the local address on which \

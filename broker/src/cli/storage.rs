@@ -60,7 +60,7 @@ pub(super) enum Command {
     /// With --dry-run: check that Milena can take over the directories of Apache Kafka at startup.
     Adopt(adoption::Arguments),
     /// Hand over the directories of this stopped node to Apache Kafka. Run it on all nodes at the same time.
-    Release(adoption::Arguments),
+    Release(adoption::ReleaseArguments),
     /// List, print, export or remove the quarantined records in the log dirs of this node.
     Aside(aside::Arguments),
 }

@@ -41,7 +41,7 @@ use crate::partition_dir::{self, unique_dir_name};
 use crate::scrub::ClosedLog;
 use crate::view::LogReader;
 
-pub use crate::partition_dir::{PartitionDir, PartitionDirKind};
+pub use crate::partition_dir::{PartitionDir, PartitionDirKind, SYNCED_MARK};
 pub use meta_properties::MetaProperties;
 pub use moves::finish_moves;
 

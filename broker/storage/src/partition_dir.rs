@@ -8,7 +8,7 @@ use milena_protocol::types::TopicPartition;
 use uuid::Uuid;
 
 /// In a partition's directory: see [`crate::Log::mark_synced`].
-pub(crate) const SYNCED_MARK: &str = "milena-synced";
+pub const SYNCED_MARK: &str = "milena-synced";
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 /// Kafka keeps directory names within this.
 const DIR_NAME_BYTES_MAX: usize = 255;

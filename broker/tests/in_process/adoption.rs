@@ -121,7 +121,8 @@ impl Cluster {
 
     fn release(&self, repair: impl Fn(&SimDisk) + Sync) {
         self.on_all(repair, |runtime, config, disk| {
-            let releasing = async { milena::release(config, disk, milena::env::system(), |_| {}).await };
+            let releasing =
+                async { milena::release(config, disk, milena::env::system(), milena::Checks::All, |_| {}).await };
             runtime.block_on(Box::pin(releasing)).map_err(|error| error.to_string())
         });
         self.disks.iter().for_each(|disk| assert!(is_kafkas(disk)));

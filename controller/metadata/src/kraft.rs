@@ -31,12 +31,16 @@ pub const TLS_KEYS_THAT_KAFKA_IGNORES: [&str; 3] = ["ssl.client.auth", "ssl.ciph
 const KAFKA_4: i16 = 22;
 const TIMESTAMP_DIFFERENCE: &str = "log.message.timestamp.difference.max.ms";
 
+const CLIENT_QUOTA: u32 = 14;
 const ZK_MIGRATION_STATE: u32 = 21;
 const BEGIN_TRANSACTION: u32 = 23;
 const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;
 const REGISTER_CONTROLLER: u32 = 27;
 const UNREGISTER_CONTROLLER: u32 = 29;
+
+/// The record types that describe brokers, topics and partitions.
+const PLACEMENT_RECORDS: [u32; 10] = [0, 1, 2, 3, 5, 7, 8, 9, 17, 28];
 
 /// The values of `ZkMigrationState` without a migration: none, and finished.
 const NOT_MIGRATING: [i8; 2] = [0, 3];
@@ -61,9 +65,21 @@ impl From<WireError> for ReplayError {
     }
 }
 
+/// Why Milena reads Kafka's log. This decides which unknown records it may skip.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// The image has all that Kafka has stored.
+    Adoption,
+    /// The image has what Kafka's brokers act on.
+    JoinedBroker,
+    /// As for a joined broker, but only to check its logs: no client is served with the image.
+    Release,
+}
+
 /// The state after some batches. It is of no use after an error.
 #[derive(Debug)]
 pub struct Replay {
+    purpose: Purpose,
     state: State,
     /// The state before the open transaction.
     before_transaction: Option<State>,
@@ -81,19 +97,11 @@ struct State {
 }
 
 impl Replay {
-    /// For an adoption: the image has all that Kafka has stored.
-    pub fn of_stored_log() -> Self {
-        Self::from(MetadataImage::empty())
-    }
-
-    /// For a broker that has joined the cluster: the image has what Kafka's brokers act on.
-    pub fn of_joined_broker() -> Self {
-        Self::from(MetadataImage { is_joined: true, is_guarded: true, ..MetadataImage::empty() })
-    }
-
-    fn from(image: MetadataImage) -> Self {
+    /// The state before any record.
+    pub fn new(purpose: Purpose) -> Self {
+        let image = if purpose == Purpose::Adoption { MetadataImage::empty() } else { MetadataImage::empty_joined() };
         let state = State { image, repeated_acls: OrdMap::new(), migration: 0 };
-        Self { state, before_transaction: None, kraft_version: 0, voters: Vec::new(), is_at_footer: false }
+        Self { purpose, state, before_transaction: None, kraft_version: 0, voters: Vec::new(), is_at_footer: false }
     }
 
     /// Replays the records from `first_offset` on. A snapshot may end inside of a batch.
@@ -117,7 +125,12 @@ impl Replay {
             if offset < first_offset {
                 Ok(())
             } else if header.attributes.is_control() {
-                self.control_record(record.key.and_then(ControlRecordType::parse).ok_or_else(malformed)?, value)
+                let kind = record.key.and_then(ControlRecordType::parse).ok_or_else(malformed);
+                match kind.and_then(|kind| self.control_record(kind, value)) {
+                    // These records describe only the quorum.
+                    Err(_) if self.purpose == Purpose::Release => Ok(()),
+                    outcome => outcome,
+                }
             } else {
                 self.metadata_record(offset, value)
             }
@@ -126,7 +139,7 @@ impl Replay {
 
     /// Drops the metadata, and keeps the voters.
     pub fn forget_metadata(&mut self) {
-        self.state = Self::of_stored_log().state;
+        self.state = Self::new(self.purpose).state;
     }
 
     /// Whether the last record was the footer of a snapshot.
@@ -186,6 +199,13 @@ impl Replay {
             _ => match Record::decode(value) {
                 Ok(record) => self.state.replay(record)?,
                 Err(RecordError::Malformed(error)) => return Err(error.into()),
+                Err(error) if self.may_skip(api_key, &error) => {
+                    tracing::warn!(
+                        target: "kafka.server.metadata.BrokerMetadataPublisher",
+                        "Ignoring the record at offset {offset} of Kafka's metadata log: {error}"
+                    );
+                    true
+                }
                 Err(error) => return Err(ReplayError::Unknown(error.to_string())),
             },
         };
@@ -196,6 +216,16 @@ impl Replay {
             "the record of type {api_key} at offset {offset} contradicts earlier records"
         )))
     }
+
+    /// Whether the image serves its purpose without a record of this type that Milena cannot read.
+    fn may_skip(&self, api_key: u32, error: &RecordError) -> bool {
+        match self.purpose {
+            Purpose::Adoption => false,
+            // Kafka's brokers ignore an unknown quota too. A new kind of quota needs no new version of the record.
+            Purpose::JoinedBroker => api_key == CLIENT_QUOTA && matches!(error, RecordError::InvalidField(_)),
+            Purpose::Release => !PLACEMENT_RECORDS.contains(&api_key),
+        }
+    }
 }
 
 impl State {
@@ -203,7 +233,7 @@ impl State {
     fn replay(&mut self, mut record: Record) -> Result<bool, ReplayError> {
         let image = &mut self.image;
         let level = image.features.metadata_version();
-        if image.is_joined && (is_ignored_for_tls(&record) || !keep_as_kafka_acts(&mut record, level)) {
+        if image.is_joined() && (is_ignored_for_tls(&record) || !keep_as_kafka_acts(&mut record, level)) {
             return Ok(true);
         }
         match &record {
@@ -222,7 +252,7 @@ impl State {
                 }
             }
             Record::RemoveAccessControlEntry { id } => self.remove_acl(*id),
-            Record::FeatureLevel(feature) if image.is_joined && &*feature.name == METADATA_VERSION => {
+            Record::FeatureLevel(feature) if image.is_joined() && &*feature.name == METADATA_VERSION => {
                 forget_ignored_configs(image, feature.feature_level);
                 return Ok(image.try_replay(&record));
             }

@@ -4,7 +4,7 @@
 
 use milena_metadata::{
     MetadataImage,
-    kraft::{BATCH_BYTES_MAX, Replay, ReplayError, Voter},
+    kraft::{BATCH_BYTES_MAX, Purpose, Replay, ReplayError, Voter},
 };
 use milena_protocol::{BatchView, record_batch::batches};
 
@@ -18,8 +18,8 @@ pub(super) struct Committed {
 }
 
 impl Committed {
-    pub(super) fn new() -> Self {
-        Self { replay: Replay::of_joined_broker(), end_offset: 0, epoch: 0 }
+    pub(super) fn new(purpose: Purpose) -> Self {
+        Self { replay: Replay::new(purpose), end_offset: 0, epoch: 0 }
     }
 
     /// Takes the batches of a Fetch response that lie below its high watermark. Returns whether any other was left over.
@@ -61,8 +61,8 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn new(end_offset: i64, epoch: i32) -> Self {
-        Self { log: Committed { end_offset, epoch, ..Committed::new() }, rest: Vec::new() }
+    pub(super) fn new(purpose: Purpose, end_offset: i64, epoch: i32) -> Self {
+        Self { log: Committed { end_offset, epoch, ..Committed::new(purpose) }, rest: Vec::new() }
     }
 
     pub(super) fn append(&mut self, piece: &[u8]) -> Result<(), ReplayError> {

@@ -10,7 +10,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_metadata::{MetadataDelta, kraft::ReplayError};
+use milena_metadata::{
+    MetadataDelta,
+    kraft::{Purpose, ReplayError},
+};
 use milena_net::kafka::{Connection, RequestError};
 use milena_protocol::errors;
 use tokio::time::{Instant, sleep};
@@ -56,7 +59,9 @@ impl From<ReplayError> for Trouble {
     fn from(error: ReplayError) -> Self {
         Self::Lasting(match error {
             ReplayError::Corrupt(reason) => format!("Kafka's metadata log is corrupt: {reason}"),
-            ReplayError::Unknown(_) => format!("{error}. Run a newer Milena or Apache Kafka on this node"),
+            ReplayError::Unknown(_) => format!(
+                "{error}. Run a newer Milena on this node, or give it to Apache Kafka with \"milena storage release\""
+            ),
             ReplayError::Migrating => error.to_string(),
         })
     }
@@ -65,6 +70,7 @@ impl From<ReplayError> for Trouble {
 /// The fetches of the metadata.
 pub(super) struct Follower {
     link: Arc<Link>,
+    purpose: Purpose,
     log: Committed,
     /// The newest epoch of the quorum that a controller has named.
     leader_epoch: i32,
@@ -79,9 +85,9 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) fn new(link: Arc<Link>) -> Self {
-        let (log, heard_at) = (Committed::new(), Instant::now());
-        Self { link, log, leader_epoch: 0, connection: None, hint: None, turn: 0, pause: PAUSE_MIN, heard_at }
+    pub(super) fn new(link: Arc<Link>, purpose: Purpose) -> Self {
+        let (log, heard_at) = (Committed::new(purpose), Instant::now());
+        Self { link, purpose, log, leader_epoch: 0, connection: None, hint: None, turn: 0, pause: PAUSE_MIN, heard_at }
     }
 
     /// Fetches until the image has all that a leader has committed. Gives up after a registration timeout without a leader.
@@ -282,7 +288,7 @@ impl Follower {
         end_offset: i64,
         epoch: i32,
     ) -> Result<Committed, Trouble> {
-        let (mut snapshot, mut position) = (Snapshot::new(end_offset, epoch), 0);
+        let (mut snapshot, mut position) = (Snapshot::new(self.purpose, end_offset, epoch), 0);
         loop {
             let partition = PartitionSnapshot::default()
                 .with_current_leader_epoch(self.leader_epoch)

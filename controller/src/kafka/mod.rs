@@ -34,6 +34,7 @@ use crate::{
 };
 use follow::Follower;
 use link::Link;
+use milena_metadata::kraft::Purpose;
 
 /// Dropping it ends the fetches of the metadata.
 pub(crate) struct Observer {
@@ -47,9 +48,13 @@ pub(crate) struct Observer {
 
 impl Observer {
     /// Returns once the image is current.
-    pub(crate) async fn start(config: ControllerConfig, published: Arc<Published>) -> Result<Self, String> {
+    pub(crate) async fn start(
+        config: ControllerConfig,
+        purpose: Purpose,
+        published: Arc<Published>,
+    ) -> Result<Self, String> {
         let link = Arc::new(Link::new(config, published));
-        let mut follower = Follower::new(Arc::clone(&link));
+        let mut follower = Follower::new(Arc::clone(&link), purpose);
         follower.catch_up().await?;
 
         let (fail, failure) = watch::channel(None);

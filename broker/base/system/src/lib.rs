@@ -1,8 +1,9 @@
-//! Memory, priorities, signals and other processes.
+//! Memory, priorities, signals, host names and other processes.
 //!
 //! `linux.rs` has the calls that only Linux has, and `portable.rs` the same functions for other systems. Sockets and files have such a
 //! pair in their own crates.
 
+pub mod host_names;
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux.rs")]
 #[cfg_attr(any(not(target_os = "linux"), feature = "portable"), path = "portable.rs")]
 mod platform;

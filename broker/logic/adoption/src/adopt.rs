@@ -19,7 +19,7 @@ use crate::kraft::KraftLog;
 use crate::names::Names;
 use crate::release::KAFKA_4_1;
 use crate::{Findings, OWN_FEATURES, Refusal};
-pub use dirs::check_dirs;
+pub use dirs::{changed_effects, check_dirs};
 pub use report::report;
 
 /// Checks Kafka's image, and returns the one that Milena begins with. It has no `Cluster` record. Pure.

@@ -1,13 +1,17 @@
 //! Checks that a broker can run under the controllers of a running Kafka, and that it can stop doing so.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_metadata::{MetadataImage, PartitionRegistration};
 use milena_protocol::TopicPartition;
 use milena_storage::LogDir;
+use milena_storage::log_dir::PartitionDir;
+use uuid::Uuid;
 
 use crate::names::Names;
 use crate::release::KAFKA_3_9;
+use crate::survey::{Survey, findings_of, refuse_duplicates};
 use crate::{Findings, Refusal, adopt, release};
 
 /// What a joined broker lacks, beside a cluster of Milena nodes.
@@ -17,6 +21,14 @@ pub const OFF_WHILE_JOINED: [&str; 5] = [
     "tombstones that wait for all replicas",
     "the election of the best log, and fast failover",
     "mirrors, tiered storage and the schema registry",
+];
+
+/// The checks of a release that need the metadata.
+const NEED_METADATA: [&str; 4] = [
+    "whether Kafka could elect a replica whose log is missing or incomplete",
+    "whether Kafka would delete or rename a log that it does not expect on this node",
+    "whether a log is newer than the metadata",
+    "whether the broker has dynamic configs for TLS or SASL",
 ];
 
 /// What forbids joining a cluster with this metadata.
@@ -65,11 +77,49 @@ pub fn check_release(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Fi
     let has_log = |name: &TopicPartition| {
         dirs.iter().any(|dir| dir.disk().exists(&dir.path().join(name.to_string())).unwrap_or(true))
     };
-    let followers = withheld(image, node_id).filter(|(name, partition)| !partition.counts_on(node_id) && has_log(name));
-    followers.map(|(name, _)| name).collect::<Names>().refuse(
+    let incomplete = withheld(image, node_id).filter(|(name, it)| !it.counts_on(node_id) && has_log(name));
+    let [mut followers, mut leaderless] = <[Names; 2]>::default();
+    for (name, partition) in incomplete {
+        if partition.has_leader() { &mut followers } else { &mut leaderless }.add(name);
+    }
+    followers.refuse(
         &mut findings,
         "These replicas have failed or lack records, and Kafka would take their logs for complete",
         "Move their directories out of the log dirs. Kafka then copies the partitions from their leaders",
     );
+    leaderless.refuse(
+        &mut findings,
+        "These replicas have failed or lack records, and may be the last copies, because their partitions have no leader",
+        "Keep their directories. Run Milena with adoption.join=true, and follow \"milena recover-partitions\"",
+    );
     findings
+}
+
+/// As [`check_release`], with only the log dirs. `doubted` has the topic id and index of each replica that `doubted_file` lists.
+pub fn check_release_locally(dirs: &[LogDir], doubted: &[(Uuid, i32)], doubted_file: &str) -> Findings {
+    findings_of(|findings| {
+        let no_metadata = MetadataImage::empty();
+        let survey = Survey::of(&no_metadata, -1, dirs)?;
+        release::check_entries(&survey, findings);
+
+        let logs = survey.strays.iter().map(|(_, found)| found);
+        let mut names = BTreeSet::new();
+        let duplicates = logs.clone().filter(|found| !names.insert(&found.topic_partition));
+        refuse_duplicates(duplicates, findings);
+
+        let is_doubted = |found: &&PartitionDir| {
+            found.topic_id.is_some_and(|id| doubted.contains(&(id, found.topic_partition.partition)))
+        };
+        logs.filter(is_doubted).map(|found| found.path.display()).collect::<Names>().refuse(
+            findings,
+            "These logs are corrupt or may lack records, and Kafka would take them for complete",
+            &format!(
+                "If another broker leads such a partition, move its directory out of the log dirs. If the directory \
+                 is the last copy, keep it, and remove the file {doubted_file} from each log dir"
+            ),
+        );
+
+        findings.warnings.push(format!("Not checked without the metadata: {}", NEED_METADATA.join("; ")));
+        Ok(())
+    })
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use milena_metadata::MetadataImage;
 pub use milena_metadata::kraft::Voter;
-use milena_metadata::kraft::{Replay, ReplayError};
+use milena_metadata::kraft::{Purpose, Replay, ReplayError};
 use milena_protocol::{BatchHeader, BatchView};
 use milena_storage::disk::{DirEntry, Disk};
 
@@ -105,7 +105,7 @@ pub fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> Result<KraftLog, ReadEr
             break;
         }
         if disk.exists(&bootstrap).map_err(ReadError::of_disk(&bootstrap))? {
-            let mut replay = Replay::of_stored_log();
+            let mut replay = Replay::new(Purpose::Adoption);
             read_snapshot(disk, &bootstrap, &mut replay)?;
             log.image = replay.image(log.end_offset, log.epoch)?;
         }
@@ -132,7 +132,7 @@ fn snapshot_id(name: &str) -> Option<(i64, i32)> {
 }
 
 fn read_listed(disk: &dyn Disk, dir: &Path, listing: &[DirEntry]) -> Result<KraftLog, ReadError> {
-    let mut replay = Replay::of_stored_log();
+    let mut replay = Replay::new(Purpose::Adoption);
     let snapshot = listing.iter().filter_map(|entry| snapshot_id(&entry.name)).max();
     if let Some((end_offset, epoch)) = snapshot {
         read_snapshot(disk, &dir.join(snapshot_name(end_offset, epoch)), &mut replay)?;

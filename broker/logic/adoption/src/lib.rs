@@ -43,3 +43,11 @@ pub struct Findings {
     /// These do not.
     pub warnings: Vec<String>,
 }
+
+impl Findings {
+    /// Adds the result of another check.
+    pub fn extend(&mut self, other: Self) {
+        self.refusals.extend(other.refusals);
+        self.warnings.extend(other.warnings);
+    }
+}

@@ -15,6 +15,7 @@ use crate::names::Names;
 use crate::{Findings, Refusal, networks};
 pub use crashes::{LogEnds, keep_best_logs, log_ends};
 pub use dirs::check_dirs;
+pub(crate) use dirs::check_entries;
 pub use snapshot::snapshot;
 
 /// The lowest `metadata.version` of each release of Kafka.

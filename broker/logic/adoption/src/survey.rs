@@ -121,13 +121,18 @@ impl<'a> Survey<'a> {
              copied from another cluster, start Kafka once and shut it down cleanly",
         );
 
-        self.duplicates.iter().map(|found| found.path.display()).collect::<Names>().refuse(
-            findings,
-            "These partitions are also in another log dir",
-            "Move the older directory of each partition out of the log dirs",
-        );
+        refuse_duplicates(self.duplicates.iter(), findings);
         Ok(())
     }
+}
+
+/// Refuses the second logs of partitions.
+pub(crate) fn refuse_duplicates<'a>(logs: impl Iterator<Item = &'a PartitionDir>, findings: &mut Findings) {
+    logs.map(|found| found.path.display()).collect::<Names>().refuse(
+        findings,
+        "These partitions are also in another log dir",
+        "Move the older directory of each partition out of the log dirs",
+    );
 }
 
 /// `None` also if the checkpoint is damaged: a start rebuilds it.

@@ -30,6 +30,7 @@ pub const HIGH_WATERMARKS: i16 = 0x4D42;
 pub const SCHEMA_LOG: i16 = 0x4D44;
 /// The API key of ReplicaCheck, with which replicas are compared and healed.
 pub const REPLICA_CHECK: i16 = 0x4D45;
+const OWN_REQUESTS: [i16; 3] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK];
 /// The software name with which a broker begins each connection to another one.
 pub const SOFTWARE_NAME: &str = "milena";
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
@@ -126,6 +127,11 @@ impl Brokers {
         body: &[u8],
     ) -> io::Result<Bytes> {
         let (epoch, mut peer) = self.take_or_connect(broker).await?;
+        // Kafka would log an error and close the connection. Only the connection shows reliably which program runs there.
+        if OWN_REQUESTS.contains(&key) && peer.program.is_kafka() {
+            self.keep((broker, epoch), peer);
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             self.keep((broker, epoch), peer);
             return Err(io::ErrorKind::TimedOut.into());
@@ -219,7 +225,7 @@ impl Brokers {
         if error == Some(ResponseError::RebootstrapRequired) {
             return Err(io::Error::other("a different broker responds at its address than the metadata lists"));
         }
-        if !self.replicas.image().is_joined {
+        if !self.replicas.image().is_joined() {
             return Ok(Program::Milena);
         }
 
@@ -308,7 +314,7 @@ pub(crate) fn request(client: impl ToString, key: i16, version: i16, body: &[u8]
 fn body_of_answer(mut answer: Bytes, key: i16, version: i16) -> io::Result<Bytes> {
     let header_version = api::response_header_version(key, version);
     frame::parse_response_header(&mut answer, header_version).map_err(invalid)?;
-    if ![HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK].contains(&key) {
+    if !OWN_REQUESTS.contains(&key) {
         guard::check_response(key, version, &answer).map_err(invalid)?;
     }
     Ok(answer)

@@ -7,17 +7,18 @@
 //! compare    one range on several replicas, until they are equal or surely different
 //! serve      what a replica does for those who ask        api, jobs, reading
 //! repair     a replica copies a range, is rebuilt, or gives records up
-//! recovery   the plan for a partition that waits for an operator, and its steps
+//! recovery   the plan for a partition that waits for an operator, and its steps; kafka_commands in a joined broker
 //! condition  what a replica says of its log for such a plan
 //! ```
 //!
 //! Reads happen on threads of low priority, without the append lock. Below `milena.version` 5 only the rebuild of a
-//! diverged log sends requests.
+//! diverged log sends requests. A joined broker sends none.
 
 mod api;
 mod compare;
 mod condition;
 mod jobs;
+mod kafka_commands;
 mod objects;
 mod old_logs;
 mod reading;
@@ -34,6 +35,7 @@ use tokio::sync::watch;
 
 pub use milena_integrity::recovery::api as recovery_api;
 pub(crate) use objects::LocalCopy;
+pub(crate) use schedule::NOTE;
 pub use scrubber::Scrubber;
 
 /// Runs until `stop` turns true. Owned by `Broker`.

@@ -44,7 +44,7 @@ use milena_storage::env::Env;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-pub use startup::adoption::release;
+pub use startup::adoption::{Checks, release};
 pub use startup::{StartError, StoppedNode};
 
 use node::Node;

@@ -59,7 +59,7 @@ pub(crate) async fn apply_all(
         if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker) {
             milena_replica::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
         }
-        if change.image.is_joined && !change.delta.configs.is_empty() {
+        if change.image.is_joined() && !change.delta.configs.is_empty() {
             log_new_refusals(&node.image(), &change.image);
         }
         if change.delta.mirrors {

@@ -7,7 +7,7 @@ use milena_config::{Loaded, Sources, load};
 use milena_controller::adoption::Error;
 use milena_server::startup::{
     self,
-    adoption::{self, GONE_NODES, Rehearsal},
+    adoption::{self, Checks, GONE_NODES, Rehearsal},
 };
 use milena_storage::OsDisk;
 
@@ -24,6 +24,15 @@ pub(in crate::cli) struct Arguments {
     /// Permanently lost nodes, which the migration does not wait for. A majority of the voters must take part.
     #[arg(long, value_name = "NODE_ID", value_delimiter = ',')]
     gone: Vec<i32>,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ReleaseArguments {
+    #[command(flatten)]
+    common: Arguments,
+    /// For a joined broker: do not ask Kafka's controllers, and skip the checks that need their metadata.
+    #[arg(long)]
+    without_metadata: bool,
 }
 
 pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
@@ -43,18 +52,21 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
     })
 }
 
-pub(super) fn release(arguments: &Arguments) -> Result<(), String> {
+pub(super) fn release(
+    ReleaseArguments { common: arguments, without_metadata }: &ReleaseArguments,
+) -> Result<(), String> {
+    let checks = if *without_metadata { Checks::Local } else { Checks::All };
     run(arguments, async |Loaded { config, .. }| {
         let env = milena_replica::env::system();
         if arguments.dry_run {
-            return show(&adoption::rehearse_release(config, &env).await?, "Apache Kafka");
+            return show(&adoption::rehearse_release(config, &env, checks).await?, "Apache Kafka");
         }
         if let Some(owner) = adoption::owner_below_root(&config) {
             let dir = config.metadata_log_dir.display();
             let remedy = format!("If Milena has run as root, run \"chown -R {owner}\" on the directories first");
             return Err(format!("{dir} belongs to user {owner}. Run this command as that user. {remedy}").into());
         }
-        adoption::release(config, Arc::new(OsDisk), env, say).await
+        adoption::release(config, Arc::new(OsDisk), env, checks, say).await
     })
 }
 

@@ -16,7 +16,7 @@ impl MetadataImage {
 
     /// Whether this broker of a joined cluster is an Apache Kafka.
     pub fn runs_kafka(&self, id: i32) -> bool {
-        self.is_joined && self.brokers.get(id).is_some_and(|broker| !has_own_features(broker))
+        self.is_joined() && self.brokers.get(id).is_some_and(|broker| !has_own_features(broker))
     }
 }
 

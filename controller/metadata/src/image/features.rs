@@ -81,6 +81,15 @@ pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FeaturesImage {
     pub(super) finalized: OrdMap<Arc<str>, i16>,
+    /// No record holds it.
+    pub(super) is_joined: bool,
+}
+
+/// Whether a joined broker has a capability. Kafka's controllers have no [`MILENA_VERSION`], so the level says nothing there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WhileJoined {
+    On,
+    Off,
 }
 
 impl FeaturesImage {
@@ -94,54 +103,74 @@ impl FeaturesImage {
         self.level(METADATA_VERSION)
     }
 
-    /// The level of [`MILENA_VERSION`]. Every node of the cluster supports it.
+    /// The level of [`MILENA_VERSION`]. Every node of the cluster supports it. To decide what a node may do, use a named capability.
     pub fn milena_version(&self) -> i16 {
         self.level(MILENA_VERSION)
     }
 
+    /// Whether the cluster has a capability that came with this level of [`MILENA_VERSION`].
+    fn has(&self, level: i16, while_joined: WhileJoined) -> bool {
+        if self.is_joined { while_joined == WhileJoined::On } else { self.milena_version() >= level }
+    }
+
     /// Whether followers and leaders tell each other how far they have compacted.
     pub fn replicas_report_compaction(&self) -> bool {
-        self.milena_version() >= 1
+        self.has(1, WhileJoined::Off)
     }
 
     /// Whether every node waits for the leader of the quorum as long as Kafka's keys say. Release 0.1.0 waits 600 ms.
     pub fn has_patient_voters(&self) -> bool {
-        self.milena_version() >= 1
+        self.has(1, WhileJoined::On)
     }
 
-    /// Whether every broker appends all markers of a request at once. Earlier releases wait for each, so one could come too late.
+    /// Whether every broker appends all markers of a request at once. Release 0.1.0 waits for each, so one could come too late.
     pub fn takes_markers_together(&self) -> bool {
-        self.milena_version() >= 1
+        self.has(1, WhileJoined::On)
     }
 
     /// Whether the last known ELR may name more replicas than the last leader. Release 0.1.0 then does not elect that leader.
     pub fn remembers_replicas(&self) -> bool {
-        self.milena_version() >= 1
+        self.has(1, WhileJoined::Off)
     }
 
     /// Whether every node reads the records of tiered storage.
     pub fn allows_tiering(&self) -> bool {
-        self.milena_version() >= 3
+        self.has(3, WhileJoined::Off)
     }
 
     /// Whether every node reads the records of mirrors.
     pub fn allows_mirrors(&self) -> bool {
-        self.milena_version() >= 4
+        self.has(4, WhileJoined::Off)
     }
 
-    /// Whether every broker compares its replicas with others, and gives them batches for healing.
+    /// Whether every broker compares its replicas with others, and gives them batches for a repair.
     pub fn checks_replicas(&self) -> bool {
-        self.milena_version() >= 5
+        self.has(5, WhileJoined::Off)
+    }
+
+    /// Whether a diverged compacted log waits for a rebuild from its leader. Kafka does not serve the requests of a rebuild.
+    pub fn rebuilds_diverged_logs(&self) -> bool {
+        self.has(0, WhileJoined::Off)
     }
 
     /// Whether the dead members of an ISR leave it together, and an election may trust witnesses in place of absent replicas.
     pub fn elects_by_witnesses(&self) -> bool {
-        self.milena_version() >= 6
+        self.has(6, WhileJoined::Off)
     }
 
     /// Whether partitions have a [`PartitionIntegrity`](crate::integrity::PartitionIntegrity).
     pub fn records_integrity(&self) -> bool {
-        self.milena_version() >= 7
+        self.has(7, WhileJoined::Off)
+    }
+
+    /// Whether every leader knows the leader epochs whose batches compaction has removed.
+    pub fn keeps_compacted_epochs(&self) -> bool {
+        self.has(7, WhileJoined::Off)
+    }
+
+    /// Whether every release that can run in this cluster reads the file `milena-logs.integrity`.
+    pub fn reads_integrity_file(&self) -> bool {
+        self.has(7, WhileJoined::On)
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

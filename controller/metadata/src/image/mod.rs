@@ -65,8 +65,6 @@ pub struct MetadataImage {
     pub adopted: Option<AdoptedRecord>,
     /// Whether every node guards its directories, so that Apache Kafka does not start on them.
     pub is_guarded: bool,
-    /// Whether the controllers are those of an Apache Kafka, which this broker has joined. No record holds it.
-    pub is_joined: bool,
     /// The access control entries.
     pub acls: AclsImage,
     /// The SCRAM credentials.
@@ -100,6 +98,17 @@ impl MetadataImage {
             producer_ids: ProducerIdsImage { next_producer_id: 0, last_broker_id: -1, last_broker_epoch: -1 },
             ..MetadataImage::default()
         }
+    }
+
+    /// The image of a joined broker before any record.
+    pub(crate) fn empty_joined() -> Self {
+        let features = FeaturesImage { is_joined: true, ..FeaturesImage::default() };
+        MetadataImage { features, is_guarded: true, ..MetadataImage::empty() }
+    }
+
+    /// Whether the controllers are those of an Apache Kafka, which this broker has joined.
+    pub fn is_joined(&self) -> bool {
+        self.features.is_joined
     }
 
     /// The image that `records`, a snapshot as of `offset` and `epoch`, describe.

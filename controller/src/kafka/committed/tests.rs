@@ -29,7 +29,7 @@ fn topic(name: &str) -> Vec<u8> {
 
 /// A log that ends at offset 1.
 fn begun() -> Committed {
-    let mut log = Committed::new();
+    let mut log = Committed::new(Purpose::JoinedBroker);
     assert_eq!((log.image(), log.append(&batch(0, &[&level(21)]), 1)), (Ok(None), Ok(false)));
     log
 }
@@ -75,7 +75,7 @@ fn a_snapshot_arrives_in_pieces_of_any_size_and_counts_only_whole() {
     footer.append(0, Some(&ControlRecordType::SnapshotFooter.key()), Some(&[0, 0, 0]), []);
     let bytes = [batch(0, &[&level(21), &topic("a")]), footer.build().unwrap().into()].concat();
     let read = |bytes: &[u8], size| {
-        let mut snapshot = Snapshot::new(50, 3);
+        let mut snapshot = Snapshot::new(Purpose::JoinedBroker, 50, 3);
         bytes.chunks(size).try_for_each(|piece| snapshot.append(piece)).and_then(|()| snapshot.finish())
     };
     for size in 1..bytes.len() {
@@ -104,4 +104,25 @@ fn the_image_lacks_the_configs_that_kafka_ignores() {
     assert_eq!(counts(&log), Some((0, 2)));
     log.append(&batch(4, &[&level(22)]), 9).unwrap();
     assert_eq!(counts(&log), Some((0, 1)), "Kafka 4 has removed a key");
+}
+
+/// One such record stopped all joined brokers, and `milena storage release` failed for the same reason.
+#[test]
+fn a_broker_skips_only_unknown_quotas_and_a_release_all_that_it_does_not_check() {
+    let quota = |entity: &[u8; 4], key: &[u8]| {
+        [&[1, 14, 0, 2, 5], &entity[..], &[0, 0, key.len() as u8 + 1], key, &[0; 10]].concat()
+    };
+    let is_read = |record: &[u8]| {
+        [Purpose::JoinedBroker, Purpose::Release].map(|purpose| {
+            let mut log = Committed::new(purpose);
+            let appended = log.append(&batch(0, &[&level(21), record, &topic("a")]), 9);
+            appended.is_ok() && shown(&log) == Some((2, "a".into()))
+        })
+    };
+
+    assert_eq!(is_read(&quota(b"user", b"later_rate")), [true, true]);
+    assert_eq!(is_read(&quota(b"rack", b"producer_byte_rate")), [true, true]);
+    assert_eq!(is_read(&[1, 99, 0, 0]), [false, true], "an unknown type");
+    assert_eq!(is_read(&[1, 18, 9, 0]), [false, true], "an ACL of a later version");
+    assert_eq!(is_read(&[1, 5, 9, 0]), [false, false], "a partition change of a later version");
 }

@@ -67,7 +67,7 @@ impl Initiator {
             };
             // As in Java, try the host as it is written first. Then try its canonical name, and the reverse lookup of an address.
             ticket(self.at(host)).or_else(|reason| {
-                let looked_up = || ticket(self.at(&site::name_of(host.parse().ok()?)?)).ok();
+                let looked_up = || ticket(self.at(&milena_system::host_names::name_of(host.parse().ok()?)?)).ok();
                 let canonical = Name::new(&format!("{}@{host}", self.service), SERVICE_AT_HOST);
                 ticket(canonical).ok().or_else(looked_up).ok_or(reason)
             })

@@ -18,7 +18,7 @@ use crate::{Findings, networks};
 /// It only reads, and it reads no segment.
 pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findings {
     findings_of(|findings| {
-        networks::check(image, findings);
+        findings.warnings.extend(changed_effects(image, node_id));
         let survey = Survey::of(image, node_id, dirs)?;
         let strays: Names = survey.strays.iter().map(|(_, found)| found.path.display()).collect();
         if image.topics.is_empty() && image.brokers.is_empty() {
@@ -40,12 +40,20 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
         );
         let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
         unknown.warn(findings, "These directories are not partitions, and are left unchanged");
-        let configs = [image.configs.default_broker(), image.configs.broker(node_id)];
-        let reporters = configs.iter().filter_map(|configs| configs.get("metric.reporters"));
-        let reporters: Names = reporters.filter(|classes| !classes.trim().is_empty()).collect();
-        reporters.warn(findings, "The dynamic config metric.reporters has no effect");
         Ok(())
     })
+}
+
+/// Warnings of the ACLs and dynamic configs that act differently on this node under Milena.
+pub fn changed_effects(image: &MetadataImage, node_id: i32) -> Vec<String> {
+    let mut findings = Findings::default();
+    networks::check(image, &mut findings);
+
+    let configs = [image.configs.default_broker(), image.configs.broker(node_id)];
+    let reporters = configs.iter().filter_map(|configs| configs.get("metric.reporters"));
+    let reporters: Names = reporters.filter(|classes| !classes.trim().is_empty()).collect();
+    reporters.warn(&mut findings, "The dynamic config metric.reporters has no effect");
+    findings.warnings
 }
 
 /// Judges the replicas that could be elected, and have no log.

@@ -33,8 +33,22 @@ pub fn check_dirs(image: &MetadataImage, dirs: &[LogDir]) -> Findings {
 }
 
 fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findings) {
-    let of_kind = |kind| survey.renamed.iter().filter(move |(_, found)| found.kind == kind);
+    check_entries(survey, findings);
+    if oldest_level(image, false) < KAFKA_3_6 {
+        let renamed = survey.renamed.iter().filter(|(_, found)| found.kind == PartitionDirKind::Stray);
+        renamed.map(|(_, found)| found.path.display()).collect::<Names>().refuse(
+            findings,
+            "Kafka before 3.6 does not start while a log dir contains these directories",
+            "Move them out of the log dir",
+        );
+    }
 
+    let strays: Names = survey.strays.iter().map(|(_, found)| found.path.display()).collect();
+    strays.warn(findings, "The metadata does not assign these logs to this node, so Kafka deletes or renames them");
+}
+
+/// Refuses the directories that no Kafka can use, whatever the metadata says.
+pub(crate) fn check_entries(survey: &Survey<'_>, findings: &mut Findings) {
     let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
     unknown.refuse(
         findings,
@@ -42,26 +56,16 @@ fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findin
         "Move them out of the log dir",
     );
 
-    if oldest_level(image, false) < KAFKA_3_6 {
-        of_kind(PartitionDirKind::Stray).map(|(_, found)| found.path.display()).collect::<Names>().refuse(
-            findings,
-            "Kafka before 3.6 does not start while a log dir contains these directories",
-            "Move them out of the log dir",
-        );
-    }
-
     // Milena begins such a copy anew, and Kafka would trust it.
-    let futures = of_kind(PartitionDirKind::Future);
+    let futures = survey.renamed.iter().filter(|(_, found)| found.kind == PartitionDirKind::Future);
     let unfinished =
         futures.filter(|(dir, found)| dir.disk().exists(&found.path.join(UNFINISHED_MOVE)).unwrap_or(true));
     unfinished.map(|(_, found)| found.path.display()).collect::<Names>().refuse(
         findings,
         "These partitions are still being moved between log dirs",
-        "Run Milena until the moves have finished",
+        "Run Milena until the moves have finished. If it cannot start, and each partition also has its usual \
+         directory, move these copies out of the log dirs",
     );
-
-    let strays: Names = survey.strays.iter().map(|(_, found)| found.path.display()).collect();
-    strays.warn(findings, "The metadata does not assign these logs to this node, so Kafka deletes or renames them");
 }
 
 fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {

@@ -33,3 +33,13 @@ fn a_replica_that_has_lost_records_must_be_in_sync_before_the_broker_leaves() {
     }
     assert_says(&refusals(disk, &[], &[1]), &[]);
 }
+
+/// Milena cannot serve such a replica, so Kafka is the only way out for the last copy.
+#[test]
+fn a_replica_of_a_tiered_topic_does_not_keep_the_broker_from_leaving() {
+    let disk = Uuid::from_u128(500);
+    let last_copy = PartitionRecord { directories: vec![LOST_DIRECTORY, disk], ..partition(&[1, 2], &[1]) };
+    let registered = Record::RegisterBroker(RegisterBrokerRecord { log_dirs: vec![disk], ..broker(1) });
+    let image = cluster(30, last_copy, &[registered, config(2, "t", "remote.storage.enable", "true")]);
+    assert_says(&check_withheld(&image, 1).refusals, &[]);
+}

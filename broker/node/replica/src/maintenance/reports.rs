@@ -7,6 +7,7 @@
 //! `BrokerLifecycleManager.propagateDirectoryFailure`.
 
 mod logs;
+mod withheld;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use crate::node::ReplicaNode;
 use crate::replica::placement::NewLeader;
 use crate::replica::unreported::Scope;
 use logs::LogReporter;
+use withheld::WithheldWarnings;
 
 /// How long one report may take, and how long to wait after one that failed.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,6 +66,7 @@ async fn keep_reporting(node: &ReplicaNode) {
     let replicas = &node.replicas;
     let mut failures = replicas.directories().failures();
     let (mut reported, mut logs) = (Vec::new(), LogReporter::default());
+    let mut withheld = WithheldWarnings::default();
     let (unreported, mut needs_all) = (&replicas.host().unreported, true);
     loop {
         let failed = replicas.fail_what_lies_offline();
@@ -78,8 +81,9 @@ async fn keep_reporting(node: &ReplicaNode) {
         told &= told_of_integrity(node, &scope).await;
         told &= told_of_new_leaders(node, &scope).await;
         told &= logs.told(node, &scope).await;
+        withheld.log(node);
 
-        needs_all = !told || logs.has_reports();
+        needs_all = !told || logs.has_reports() || withheld.is_pending();
         tokio::select! {
             () = failures.next() => {}
             () = unreported.added() => {}

@@ -44,7 +44,7 @@ impl Replicas {
         }
 
         // Kafka's controller knows of no loss, so its election is no consent.
-        let is_elected = if image.is_joined {
+        let is_elected = if image.is_joined() {
             self.accepts_losses(image) && !partition.has_leader()
         } else {
             partition.leader == id && partition.directory(id) == Some(UNASSIGNED_DIRECTORY)

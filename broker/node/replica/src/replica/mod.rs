@@ -38,6 +38,8 @@ pub mod waiters;
 pub mod waiting_followers;
 pub(crate) mod withheld;
 
+pub use integrity::stored::{INTEGRITY, NOTES, listed_replicas};
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -297,7 +299,7 @@ impl Replicas {
         self.reconfigure(delta, &image).await;
         // In a joined broker, configs decide which replicas it withholds.
         let (offset, concerns_all) =
-            (image.offset, !delta.brokers.is_empty() || (image.is_joined && !delta.configs.is_empty()));
+            (image.offset, !delta.brokers.is_empty() || (image.is_joined() && !delta.configs.is_empty()));
         self.host.set_image(image);
         self.host.following.wake();
         if !delta.brokers.is_empty() {

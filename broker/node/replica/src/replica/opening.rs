@@ -160,7 +160,7 @@ impl Replicas {
                 }
 
                 // Kafka's controller compares no logs. It would elect this one, and the others would truncate theirs.
-                let is_shorter = end < stored || (image.is_joined && opened.has_lost_batches);
+                let is_shorter = end < stored || (image.is_joined() && opened.has_lost_batches);
                 if is_shorter && !self.host.integrity.of(place, Integrity::has_outdated_high_watermark) {
                     self.host.set_stale(place, Some(Stale::LostLog));
                 }
@@ -197,9 +197,10 @@ impl Replicas {
         }
 
         // A joined broker keeps the evidence, and withholds the replica until the operator has replaced it.
-        let can_be_repaired = image.features.checks_replicas() || (image.is_joined && registration.replicas.len() > 1);
+        let can_be_repaired =
+            image.features.checks_replicas() || (image.is_joined() && registration.replicas.len() > 1);
         if !can_be_repaired && let Some(first) = reader.lost_from() {
-            let reason = if image.is_joined {
+            let reason = if image.is_joined() {
                 "There is no other replica"
             } else {
                 "A repair from other replicas needs milena.version 5 or higher, but this cluster has a lower version"
@@ -231,6 +232,10 @@ impl Replicas {
         if known.has_work() || !found.is_empty() {
             self.host.change_findings(place, |findings| {
                 (findings.is_offline, findings.refused_in) = (false, None);
+                if image.is_joined() && !can_be_repaired {
+                    // No check would remove the entries, and they stop compaction. A read finds what is still corrupt.
+                    findings.integrity.corrupt.clear();
+                }
                 findings.suspects.extend(findings.integrity.corrupt.keys());
                 for (base_offset, reason) in found {
                     findings.add_corrupt(base_offset, reason);

@@ -51,7 +51,7 @@ impl Replicas {
                     Some(partition) if partition.is_retired() => continue,
                     Some(_) if self.withholds(&image, topic, *index) => LOST_DIRECTORY,
                     // Kafka's controller raises no leader epoch on request.
-                    Some(partition) if image.is_joined && partition.epoch_ahead().is_some() => LOST_DIRECTORY,
+                    Some(partition) if image.is_joined() && partition.epoch_ahead().is_some() => LOST_DIRECTORY,
                     Some(partition)
                         if partition.progress().hangs()
                             || partition.tier_state.gives_way(registration.leader_epoch) =>

@@ -18,7 +18,25 @@ use super::partition::Partition;
 use crate::store_access::Place;
 
 /// The dynamic broker config with which the operator accepts the losses. Its value is the broker's epoch, so a restart ends the consent.
-pub(crate) const ACCEPT_LOSSES: &str = "adoption.accept.losses";
+const ACCEPT_LOSSES: &str = "adoption.accept.losses";
+
+/// A replica that the metadata shows as offline, because it lacks records.
+pub(crate) struct Withheld {
+    pub(crate) name: TopicPartition,
+    pub(crate) has_leader: bool,
+    /// Why fetching cannot complete the log. `None` if it lacks only its newest records.
+    pub(crate) defect: Option<String>,
+    /// Whether a read or the startup has found corrupt bytes that keep the log closed.
+    pub(crate) is_unreadable: bool,
+}
+
+/// The command with which the operator accepts the losses of this start of a broker.
+pub(crate) fn consent_command(broker: i32, broker_epoch: i64) -> String {
+    format!(
+        "kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-name {broker} \
+         --add-config {ACCEPT_LOSSES}={broker_epoch}"
+    )
+}
 
 /// Whether the replica of `broker` must not be elected. Pure.
 fn must_not_lead(integrity: &Integrity, partition: &PartitionRegistration, broker: i32, is_accepted: bool) -> bool {
@@ -36,7 +54,7 @@ impl Replicas {
     /// Whether the operator lets this broker's replicas lead with the logs that they have.
     pub(super) fn accepts_losses(&self, image: &MetadataImage) -> bool {
         let consent = image.configs.broker(self.host.id).get(ACCEPT_LOSSES);
-        image.is_joined && consent.is_some_and(|epoch| epoch.trim().parse() == Ok(self.host.broker_epoch))
+        image.is_joined() && consent.is_some_and(|epoch| epoch.trim().parse() == Ok(self.host.broker_epoch))
     }
 
     /// Whether this broker keeps its replica in the log dir `LOST`. It cannot serve a topic that Kafka tiers, either.
@@ -45,7 +63,7 @@ impl Replicas {
             let is_accepted = self.accepts_losses(image);
             self.host.integrity.of((topic.id, index), |it| must_not_lead(it, partition, self.host.id, is_accepted))
         };
-        image.is_joined && (image.is_tiered(&topic.name) || topic.partitions.get(&index).is_some_and(lacks_records))
+        image.is_joined() && (image.is_tiered(&topic.name) || topic.partitions.get(&index).is_some_and(lacks_records))
     }
 
     /// The replicas with a loss, if this change has brought the operator's consent.
@@ -61,7 +79,7 @@ impl Replicas {
         found.filter_map(|(topic_id, index)| Some((image.topics.by_id(topic_id)?, vec![index]))).collect()
     }
 
-    /// Gives up the holes of those `accepted` replicas whose partitions have no leader.
+    /// Gives up the holes of those `accepted` replicas whose partitions have no leader. Corrupt bytes need `milena repair` first.
     pub(super) async fn give_up_holes(&self, accepted: &[(&Arc<TopicImage>, Vec<i32>)]) {
         let mut partitions = Vec::new();
         for (topic, indexes) in accepted {
@@ -69,6 +87,7 @@ impl Replicas {
                 indexes.iter().filter(|index| topic.partitions.get(*index).is_some_and(|it| !it.has_leader()));
             partitions.extend(leaderless.filter_map(|index| self.get(topic.id, *index).ok()));
         }
+        partitions.retain(|partition| !partition.is_offline());
 
         let give_up = |partition: Arc<Partition>| {
             let host = Arc::clone(&self.host);
@@ -83,16 +102,22 @@ impl Replicas {
         self.unless_stuck(partitions, give_up).await;
     }
 
-    /// The partitions without a leader whose replica on this broker lacks records.
-    pub(crate) fn withheld_without_leader(&self) -> Vec<TopicPartition> {
+    /// The replicas that the controller knows to be offline, and against which something is known.
+    pub(crate) fn withheld(&self) -> Vec<Withheld> {
         let image = self.image();
-        let waiting = self.doubted_replicas().into_iter().filter_map(|(topic_id, index)| {
+        let describe = |place @ (topic_id, index): Place| {
             let topic = image.topics.by_id(topic_id)?;
-            let partition = topic.partitions.get(&index).filter(|it| !it.has_leader())?;
-            let is_offline = !image.brokers.get(self.host.id)?.has_online_directory(partition.directory(self.host.id)?);
-            is_offline.then(|| TopicPartition::new(Arc::clone(&topic.name), index))
-        });
-        waiting.collect()
+            let partition = topic.partitions.get(&index)?;
+            let is_online = image.brokers.get(self.host.id)?.has_online_directory(partition.directory(self.host.id)?);
+            let findings = self.host.integrity.get(place);
+            (!is_online).then(|| Withheld {
+                name: TopicPartition::new(Arc::clone(&topic.name), index),
+                has_leader: partition.has_leader(),
+                defect: findings.integrity.reason().map(str::to_owned),
+                is_unreadable: findings.is_offline || findings.refused_in.is_some(),
+            })
+        };
+        self.doubted_replicas().into_iter().filter_map(describe).collect()
     }
 
     fn doubted_replicas(&self) -> Vec<Place> {

@@ -35,7 +35,7 @@ pub(super) async fn send_changes(node: Arc<ReplicaNode>) -> Infallible {
             Some(_) = telling.join_next() => continue,
         };
         number += 1;
-        if node.image().is_joined {
+        if node.image().is_joined() {
             // Kafka would accept a late copy of a request after it has refused the next one. Its own brokers wait as long.
             patience = PATIENCE_MAX;
         }

@@ -16,6 +16,7 @@ use milena_protocol::TopicPartition;
 use tokio::time::{Instant, sleep};
 
 use super::api::{Answer, Job};
+use super::kafka_commands;
 use super::scrubber::Scrubber;
 use crate::store_access::Place;
 
@@ -34,6 +35,13 @@ impl Scrubber {
     /// # Errors
     /// Kafka's code, and a message.
     pub async fn recover_for_client(self: &Arc<Self>, request: Request) -> Result<Response, (ResponseError, String)> {
+        if self.node.image().is_joined() {
+            return match kafka_commands::for_leaderless(&self.node.image()) {
+                Some(commands) => Err((ResponseError::UnsupportedVersion, commands)),
+                None if request == Request::List => Ok(Response::Waiting(Vec::new())),
+                None => Err((ResponseError::UnsupportedVersion, "Every partition has a leader.".to_owned())),
+            };
+        }
         self.require_plans().map_err(|message| (ResponseError::UnsupportedVersion, message.to_owned()))?;
         let Request::Partition { id, topic, partition, execute } = request else {
             return Ok(Response::Waiting(self.waiting_partitions()));
@@ -54,12 +62,6 @@ impl Scrubber {
     }
 
     fn require_plans(&self) -> Result<(), &'static str> {
-        if self.node.image().is_joined {
-            return Err(
-                "Partitions cannot be recovered this way under Apache Kafka's controllers. Compare the logs, and \
-                run kafka-leader-election.sh --election-type unclean, as docs/joining.md describes.",
-            );
-        }
         if !self.is_enabled() {
             return Err(
                 "The brokers cannot compare their replicas below milena.version 5. Raise it with: milena features \

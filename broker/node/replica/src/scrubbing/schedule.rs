@@ -18,7 +18,7 @@ use super::scrubber::Scrubber;
 use crate::replica::partition::Partition;
 use crate::store_access::Place;
 
-const NOTE: &str = "milena-scrub";
+pub(crate) const NOTE: &str = "milena-scrub";
 /// The bounds of the interval at which a broker checks the schedule. It saves its progress every `LOOK_MAX`.
 const LOOK_MIN: Duration = Duration::from_millis(100);
 const LOOK_MAX: Duration = Duration::from_mins(1);

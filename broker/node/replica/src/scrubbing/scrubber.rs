@@ -96,7 +96,7 @@ impl Scrubber {
     pub(super) fn require_enabled(&self) -> Result<(), String> {
         if self.is_enabled() {
             Ok(())
-        } else if self.node.image().is_joined {
+        } else if self.node.image().is_joined() {
             Err("Replicas cannot be compared or repaired under Apache Kafka's controllers. See docs/joining.md"
                 .to_owned())
         } else {

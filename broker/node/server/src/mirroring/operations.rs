@@ -55,6 +55,10 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
 /// Checks that the cluster's version allows mirrors.
 /// The controller checks this too, but a controller of an earlier release cannot read the change, and never answers.
 pub(crate) async fn check_version(node: &Node) -> Result<(), Refusal> {
+    if node.image().is_joined() {
+        let message = "Mirrors do not work while Milena brokers are joined to an Apache Kafka cluster";
+        return Err(Refusal::new(ResponseError::UnsupportedVersion, message));
+    }
     if !node.image().features.allows_mirrors() {
         admin::catch_up(node).await.map_err(Refusal::no_controller)?;
     }

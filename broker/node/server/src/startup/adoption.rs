@@ -15,7 +15,9 @@
 mod adopt;
 mod differences;
 mod dirs;
+pub(super) mod endpoints;
 pub(super) mod join;
+mod leave;
 mod release;
 mod security;
 mod survey;
@@ -34,6 +36,7 @@ use milena_storage::error::DiskError;
 
 pub(super) use adopt::{adopt, tidy};
 pub use dirs::owner_below_root;
+pub use leave::Checks;
 pub use release::rehearse_release;
 pub use release::release;
 pub(super) use survey::await_adoption_by_others;
@@ -132,6 +135,7 @@ fn read_mark(disk: &dyn Disk, path: &Path) -> Result<Option<Choice>, DiskError> 
 fn check_node(config: &ServerConfig, dirs: &dirs::Dirs, image: &MetadataImage) -> Findings {
     let mut findings = milena_adoption::adopt::check_dirs(image, config.node_id, dirs.log_dirs());
     findings.refusals.extend(security::of_adoption(config, image));
+    findings.warnings.extend(endpoints::renamed_by_adoption(config, image));
     findings
 }
 

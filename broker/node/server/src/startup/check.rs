@@ -53,6 +53,9 @@ pub fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => tracing::warn!("{error}"),
         applied => applied?,
     }
+    if config.joins_kafka() {
+        adoption::endpoints::advertise_as_kafka(&mut config);
+    }
     let sasl = security::load_secrets(&config)?;
     security::to_brokers(&config)?;
     let mut controller = ControllerConfig::new(config.node_id, Uuid::nil(), None, &config.metadata_log_dir);

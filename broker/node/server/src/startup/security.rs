@@ -35,8 +35,14 @@ pub(super) fn load_secrets(config: &ServerConfig) -> Result<Sasl, StartError> {
     Ok(sasl)
 }
 
-/// Names the certificates that a node with the same truststore refuses. Others may have another one, so the start goes on.
 pub(super) fn warn_of_own_certificates(config: &ServerConfig) {
+    for warning in certificate_warnings(config) {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// Names the certificates that a node with the same truststore refuses. Others may have another one, so the start goes on.
+pub(super) fn certificate_warnings(config: &ServerConfig) -> Vec<String> {
     let advertised = |listener: &Listener| match &listener.advertised {
         Advertised::Endpoint(endpoint) => Some(endpoint.host.clone()),
         Advertised::AsReached => None,
@@ -47,6 +53,7 @@ pub(super) fn warn_of_own_certificates(config: &ServerConfig) {
     let host = voter.map(|voter| voter.host.clone()).or_else(|| advertised(config.controller_listeners.first()?));
     let of_controllers = config.listener_of_controllers().map(|(name, _)| (name, host));
 
+    let mut warnings = Vec::new();
     for (name, host) in of_brokers.into_iter().chain(of_controllers) {
         let Some(listener) = config.tls.get(name) else { continue };
         // A broker shows its certificate to controllers only if they ask for one.
@@ -54,9 +61,10 @@ pub(super) fn warn_of_own_certificates(config: &ServerConfig) {
         if (is_served || listener.tls.settings().requires_client_certificate())
             && let Err(error) = listener.tls.configs().and_then(|it| it.check_own_certificate(host.as_deref()))
         {
-            tracing::warn!("Other nodes will reject the certificate of the listener {name}: {error}");
+            warnings.push(format!("Other nodes will reject the certificate of the listener {name}: {error}"));
         }
     }
+    warnings
 }
 
 /// How this broker connects to other brokers.

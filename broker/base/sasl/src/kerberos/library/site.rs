@@ -1,8 +1,7 @@
-//! Reads `krb5.conf` and resolves addresses. GSSAPI has no functions for this, so this module calls `libkrb5` and `libc`.
+//! Reads `krb5.conf`. GSSAPI has no functions for this, so this module calls `libkrb5`.
 
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::mem::transmute;
-use std::net::IpAddr;
 use std::ptr::{null, null_mut};
 
 use super::{FILE, Handle, found};
@@ -58,16 +57,4 @@ pub(in crate::kerberos) fn realm_of(host: &str) -> Option<String> {
         krb5!(krb5_free_host_realm(context => Handle, realms => *mut *const c_char) -> c_int);
         first
     })
-}
-
-/// The name of an address, by a reverse lookup.
-pub(in crate::kerberos) fn name_of(address: IpAddr) -> Option<String> {
-    let address = rustix::net::SocketAddrAny::from(std::net::SocketAddr::new(address, 0));
-    let mut name = [0_u8; libc::NI_MAXHOST as usize];
-    // SAFETY: both buffers have the lengths that are passed, and the name of the port may be left out.
-    let status = unsafe {
-        let (from, length) = (address.as_ptr().cast(), address.addr_len());
-        libc::getnameinfo(from, length, name.as_mut_ptr().cast(), libc::NI_MAXHOST, null_mut(), 0, libc::NI_NAMEREQD)
-    };
-    Some(CStr::from_bytes_until_nul(&name).ok().filter(|_| status == 0)?.to_str().ok()?.to_owned())
 }

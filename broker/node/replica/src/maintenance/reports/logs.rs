@@ -14,14 +14,13 @@ use uuid::Uuid;
 use super::{PARTITIONS_MAX, TIMEOUT};
 use crate::node::ReplicaNode;
 use crate::replica::unreported::Scope;
-use crate::replica::withheld::ACCEPT_LOSSES;
 
 /// Time between repetitions, for each request that they need.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 /// Time between two warnings of partitions that wait for an election.
-const WARN_EVERY: Duration = Duration::from_secs(30);
+pub(super) const WARN_EVERY: Duration = Duration::from_secs(30);
 /// The first warning comes after two sessions, and sooner on a broker that misses a log dir: that does not mend itself.
-const WARN_OF_LOG_DIR_AFTER: Duration = Duration::from_secs(5);
+pub(super) const WARN_OF_LOG_DIR_AFTER: Duration = Duration::from_secs(5);
 
 /// Remembers which reports were sent.
 #[derive(Debug, Default)]
@@ -41,8 +40,8 @@ impl LogReporter {
 
     /// Sends the reports that are new or due again. Returns whether the controller has received all.
     pub(super) async fn told(&mut self, node: &ReplicaNode, scope: &Scope) -> bool {
-        if node.image().is_joined {
-            self.warn_of_withheld(node);
+        // Kafka's controller reads no reports.
+        if node.image().is_joined() {
             return true;
         }
 
@@ -74,30 +73,6 @@ impl LogReporter {
             self.sent.extend(part.iter().map(key));
         }
         true
-    }
-
-    /// Kafka's controller reads no reports, so only the operator can end the wait for a replica that lacks records.
-    fn warn_of_withheld(&mut self, node: &ReplicaNode) {
-        let (partitions, now) = (node.replicas.withheld_without_leader(), Instant::now());
-        let (count, Some(example)) = (partitions.len(), partitions.first()) else {
-            *self = Self::default();
-            return;
-        };
-        self.repeat_at = Some(now);
-        if *self.warn_at.get_or_insert(now + WARN_OF_LOG_DIR_AFTER) > now {
-            return;
-        }
-
-        self.warn_at = Some(now + WARN_EVERY);
-        tracing::warn!(
-            target: "state.change.logger",
-            "{count} partition(s), such as {example}, have no leader, and their replicas on this broker have lost \
-             records. If another replica has the records, start its broker, and elect it with kafka-leader-election.sh \
-             --election-type unclean (see docs/joining.md). Otherwise, accept the loss for all these partitions \
-             with: kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers \
-             --entity-name {} --add-config {ACCEPT_LOSSES}={}",
-            node.id, node.broker_epoch
-        );
     }
 }
 

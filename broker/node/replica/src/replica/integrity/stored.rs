@@ -6,7 +6,8 @@
 //! milena-logs.doubted     all logs of this log dir are on a disk that has returned                 / below milena.version 7
 //! ```
 //!
-//! An outdated line costs only a second check, copy or rebuild.
+//! An outdated line costs only a second check, copy or rebuild. A joined broker makes no second check, so a release to Kafka removes
+//! the files.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -19,9 +20,13 @@ use serde::{Deserialize, Serialize};
 use crate::replica::Replicas;
 use crate::store_access::Place;
 
-const INTEGRITY: &str = "milena-logs.integrity";
+/// The file that lists the replicas against which something is known.
+pub const INTEGRITY: &str = "milena-logs.integrity";
 const OLDER: &str = "milena-logs.older";
 const DOUBTED: &str = "milena-logs.doubted";
+
+/// The files in a log dir that describe its logs as Milena has left them. They are outdated once Kafka has run.
+pub const NOTES: [&str; 4] = [INTEGRITY, OLDER, DOUBTED, crate::scrubbing::NOTE];
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Line {
@@ -54,7 +59,7 @@ impl Replicas {
                     target: "kafka.log.LogManager",
                     "The file {} is corrupt, so the broker cannot tell which of its replicas are corrupt or outdated. \
                      All replicas on this broker are treated as possibly outdated until they are in sync. Check the \
-                     disk and run \"milena verify\"", path.display()
+                     disk, and run \"milena doctor\"", path.display()
                 );
                 for topic in self.image().topics.iter() {
                     topic.partitions.keys().for_each(|index| self.restore((topic.id, *index), unconfirmed()));
@@ -70,6 +75,8 @@ impl Replicas {
         let registration = image.topics.partition_by_id(place.0, place.1);
         let Some(registration) = registration.filter(|it| it.replicas.contains(&self.host.id)) else { return };
         stored.stale = stored.stale.filter(|_| self.must_catch_up(registration));
+        // Nothing would end a divergence that an earlier release has noted. The next fetch finds it again.
+        stored.difference = stored.difference.filter(|_| image.features.rebuilds_diverged_logs());
         self.host.change_findings(place, |findings| findings.integrity.restore(stored));
     }
 
@@ -102,7 +109,7 @@ impl Replicas {
             let line = Line { topic_id, partition: place.1, integrity };
             _ = writeln!(lines, "{}", serde_json::to_string(&line).unwrap_or_default());
         }
-        if self.image().features.records_integrity() {
+        if self.image().features.reads_integrity_file() {
             (older, returned) = Default::default();
         }
 
@@ -126,6 +133,11 @@ impl Replicas {
         }
         is_stored
     }
+}
+
+/// The topic id and index of each replica that this text of the file [`INTEGRITY`] lists. `None` if a line is corrupt.
+pub fn listed_replicas(text: &str) -> Option<Vec<(uuid::Uuid, i32)>> {
+    text.lines().map(|line| Some(parse(line)?.0)).collect()
 }
 
 fn parse(line: &str) -> Option<(Place, Integrity)> {

@@ -50,7 +50,7 @@ impl Partition {
         let waits = self.repair_state.is_paused.load(Ordering::SeqCst);
         // Kafka's controller would let a replica into the ISR that it cannot elect, and then elect no other.
         let stays_out =
-            |it: &Integrity| !it.may_replicate() || (it.needs_repair() && self.host.newest_image().is_joined);
+            |it: &Integrity| !it.may_replicate() || (it.needs_repair() && self.host.newest_image().is_joined());
         if waits || self.progress().hangs() || self.host.integrity.of(self.place(), stays_out) {
             return None;
         }
@@ -156,8 +156,13 @@ impl Partition {
             FollowerAction::None => return Ok(has_only_offsets),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
             FollowerAction::TruncateTo(offset) if self.diverges_at(&log, offset, answer) => {
-                self.diverge();
-                return Ok(true);
+                if self.host.newest_image().features.rebuilds_diverged_logs() {
+                    self.diverge();
+                    return Ok(true);
+                }
+                crate::env::blocking(|| {
+                    self.lend(&mut log, |log| self.fetch_again(log, offset, now, write_checkpoints))
+                })
             }
             FollowerAction::TruncateTo(offset) => {
                 let end = self.reader.log_end_offset();

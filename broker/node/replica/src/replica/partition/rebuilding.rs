@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use milena_integrity::{Difference, Integrity, Judgement, LocalLog};
+use milena_integrity::{Difference, Integrity, Judgement, LocalLog, Stale};
 use milena_metadata::PartitionRegistration;
 use milena_partition_core::FetchAnswer;
-use milena_protocol::{LeaderEpoch, Offset};
-use milena_storage::{Log, Rebuild, StorageError};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::{Log, Reason, Rebuild, StorageError};
 
 use super::{Partition, PartitionError, Refusal};
 
@@ -45,10 +45,10 @@ impl Partition {
 
     /// Whether the leader's response, which demands a truncation to `offset`, shows that the log has diverged.
     pub(super) fn diverges_at(&self, log: &Log, mut offset: Offset, response: FetchAnswer) -> bool {
-        // A leader of an earlier release may lack a compacted epoch without any loss, and cannot be the source of a rebuild.
+        // A Kafka or an earlier release may lack a compacted epoch without any loss.
         let image = self.host.newest_image();
         if let FetchAnswer::Diverging(epoch) = response
-            && !image.features.records_integrity()
+            && !image.features.keeps_compacted_epochs()
         {
             offset = offset.max(epoch.end_offset);
         }
@@ -60,6 +60,33 @@ impl Partition {
     /// Stops fetching until the log is rebuilt, or the partition has another leader.
     pub(super) fn diverge(&self) {
         self.host.change_findings(self.place(), |it| it.integrity.difference = Some(Difference::Diverged));
+    }
+
+    /// Quarantines a log that has diverged at `offset` and cannot be rebuilt. Ordinary fetches then copy the leader's whole log.
+    pub(super) fn fetch_again(
+        &self,
+        log: &mut Log,
+        offset: Offset,
+        now: Timestamp,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        // The controller must not elect an empty log. So a replica that it counts on only truncates, as Kafka's does.
+        if self.registration().is_none_or(|it| it.counts_on(self.host.id)) {
+            return self.truncate(log, offset, now, write_checkpoints);
+        }
+
+        self.host.set_stale(self.place(), Some(Stale::LostLog));
+        let start = log.log_start_offset().min(offset);
+        self.cut(log, start, write_checkpoints, |log| log.truncate_keeping(start, now, Reason::Replication).map(drop))?;
+        self.directory().note_aside();
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "The leader of {} does not have this follower's records from offset {offset} on, and compaction may have \
+             removed the older values of their keys. So the follower copies the whole partition again. Its old log is \
+             quarantined in {}: run \"milena storage aside\" to list it",
+            self.topic_partition, self.directory().path.display()
+        );
+        Ok(())
     }
 
     fn local_log(&self, log: &Log) -> LocalLog {

@@ -146,7 +146,7 @@ impl Partition {
         );
     }
 
-    fn registration(&self) -> Option<Arc<PartitionRegistration>> {
+    pub(super) fn registration(&self) -> Option<Arc<PartitionRegistration>> {
         self.host.newest_image().topics.partition_by_id(self.topic_id, self.topic_partition.partition).cloned()
     }
 

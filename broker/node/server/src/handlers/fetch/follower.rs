@@ -125,7 +125,7 @@ impl Row {
 pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Reply {
     let node = context.node;
     let FetchRequest { replica, session_id, session_epoch: epoch, max_bytes, .. } = request;
-    let is_kafka = replica.incarnation_id.is_none() && node.image().is_joined;
+    let is_kafka = replica.incarnation_id.is_none() && node.image().is_joined();
     let session = match node.followers.begin((&replica, is_kafka), session_id, epoch) {
         Ok(session) => session,
         Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..FetchResponse::default() }),
@@ -311,7 +311,7 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
     let max_bytes = left.min((*max_bytes).max(0) as usize);
     let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
         // A row without records has no check of the range. Kafka stops fetching at a log start beyond its own log's end.
-        Ok(fetched) if fetch.fetch_offset < fetched.log_start_offset && node.image().is_joined => {
+        Ok(fetched) if fetch.fetch_offset < fetched.log_start_offset && node.image().is_joined() => {
             return Row::refused(partition, fetch, &Refusal::OffsetOutOfRange.into());
         }
         Ok(fetched) => fetched,

@@ -65,7 +65,7 @@ pub(crate) fn code_of(error: &PartitionError) -> ResponseError {
             tracing::warn!(
                 target: "kafka.server.ReplicaManager",
                 "A request did not find a log file, probably because retention or a topic deletion removed it: \
-                 {error}. If this repeats, run \"milena verify\""
+                 {error}. If this repeats, run \"milena doctor\""
             );
             ResponseError::KafkaStorageError
         }

@@ -181,7 +181,7 @@ async fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
     let is_admin = OnCluster::listed(Alter).allows(context);
     let activity = Activity {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        is_joined: node.image().is_joined,
+        is_joined: node.image().is_joined(),
         now_ms: node.now(),
         started_ms: counters.started,
         history,

@@ -92,7 +92,7 @@ pub(in crate::startup) async fn adopt(
     let mut controller = match own.as_mut().filter(|_| source == Source::ZooKeeper) {
         Some((copy, _)) => {
             // The roster lists disks, so their ids must be durable first.
-            dirs.guard()?;
+            dirs.take_from_kafka()?;
             let meeting = Meeting::find(&mut config, disk, false).await?.ok_or("ZooKeeper has stopped responding")?;
             let directory_id = dirs.controller(&config)?.directory_id;
             let presence = meeting.attend(&mut config, &listeners, directory_id, dirs.cluster_id()).await?;
@@ -188,13 +188,13 @@ impl Party for Adoption {
     }
 
     fn mark(&mut self, choice: &Choice) -> Result<(), Error> {
-        self.dirs.guard()?;
+        self.dirs.take_from_kafka()?;
         Ok(self.dirs.disk.replace(&self.dirs.path(ADOPTING), choice.bytes())?)
     }
 
     fn finish(&mut self, choice: Option<&Choice>) -> Result<(), Error> {
         let Self { config, controller, dirs, .. } = self;
-        dirs.guard()?;
+        dirs.take_from_kafka()?;
         if choice.is_none() {
             dirs.disk.replace(&dirs.path(ADOPTING), b"")?;
         }

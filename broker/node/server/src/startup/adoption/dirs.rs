@@ -9,8 +9,9 @@ use milena_adoption::Refusal;
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::ControllerConfig;
 use milena_controller::adoption::Error;
+use milena_replica::replica::NOTES;
 use milena_storage::disk::Disk;
-use milena_storage::log_dir::MetaProperties;
+use milena_storage::log_dir::{MetaProperties, SYNCED_MARK};
 use milena_storage::{Descriptors, LogDir, LogDirError};
 use rustix::fs::{Access, access};
 use uuid::Uuid;
@@ -163,6 +164,28 @@ impl Dirs {
             kafka_guard::remove_file(&*self.disk, &self.path(RELEASED))?;
         }
         (0..self.all.len()).try_for_each(|index| self.write(index, true))
+    }
+
+    /// Guards directories that Kafka may have used. An earlier release has left its notes in them.
+    pub(super) fn take_from_kafka(&mut self) -> Result<(), Error> {
+        if !self.all.iter().any(|dir| dir.meta_properties().is_some_and(|meta| meta.is_guarded)) {
+            self.remove_notes()?;
+        }
+        self.guard()
+    }
+
+    /// Removes what Milena has noted about the logs, because Kafka does not keep it up to date. Quarantined records stay.
+    pub(super) fn remove_notes(&self) -> Result<(), Error> {
+        for dir in self.log_dirs() {
+            for partition in dir.partitions()? {
+                let mark = partition.path.join(SYNCED_MARK);
+                if self.disk.exists(&mark)? {
+                    self.disk.remove_file(&mark)?;
+                    self.disk.sync_dir(&partition.path)?;
+                }
+            }
+        }
+        self.remove(&NOTES)
     }
 
     /// Lifts every guard. A guarded log dir alone would only be offline for Kafka, so the metadata log dir comes last.

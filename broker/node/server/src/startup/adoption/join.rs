@@ -1,4 +1,4 @@
-//! A broker joins a running Apache Kafka, and leaves it again (docs/joining.md).
+//! A broker joins a running Apache Kafka (docs/joining.md). `leave` has the way back.
 //!
 //! Its directories keep Kafka's layout, and get the guard. The metadata log dir has the empty file `milena-joined`, and Kafka's
 //! `__cluster_metadata-0`, which is empty or outdated. That directory starts the adoption once `adoption.join` is removed.
@@ -8,11 +8,11 @@ use std::io;
 use std::sync::Arc;
 
 use milena_adoption::{Findings, Refusal, adopt, join, kraft};
-use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
+use milena_config::ServerConfig;
 use milena_controller::adoption::Error;
 use milena_controller::{Controller, METADATA_DIRECTORY};
 use milena_metadata::MetadataImage;
-use milena_metadata::kraft::TLS_KEYS_THAT_KAFKA_IGNORES;
+use milena_metadata::kraft::{Purpose, TLS_KEYS_THAT_KAFKA_IGNORES};
 use milena_replica::replica::directories::Directories;
 use milena_sasl::Opening;
 use milena_storage::disk::Disk;
@@ -20,12 +20,12 @@ use milena_storage::log_dir::PartitionDirKind;
 use uuid::Uuid;
 
 use super::dirs::{Dirs, read_meta, warning_of_root};
-use super::{ADOPTING, LOG, Rehearsal, accept, check_node, refuse, security};
-use crate::kept_security::{self, JOINED_FILE};
+use super::{ADOPTING, LOG, Rehearsal, accept, check_node, endpoints, refuse, security};
+use crate::kept_security;
 use crate::sasl::Sasl;
 use crate::startup::check::ReadOnly;
 use crate::startup::log_dirs::check_identity_of;
-use crate::startup::{self, describe_quorum, quorum_id};
+use crate::startup::{self, describe_quorum};
 
 /// In the metadata log dir. It counts only beside the guard.
 pub(super) const JOINED: &str = "milena-joined";
@@ -44,6 +44,7 @@ pub(in crate::startup) fn prepare(config: &mut ServerConfig, disk: &dyn Disk) ->
     if !refusals.is_empty() {
         return Err(refuse(refusals));
     }
+    endpoints::advertise_as_kafka(config);
     if has_joined(config, disk)? {
         return Ok(());
     }
@@ -94,7 +95,12 @@ fn check_config(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Vec<Refusa
 }
 
 /// Fetches the current metadata, and gives `config` the cluster's id.
-async fn observe(config: &mut ServerConfig, sasl: &Sasl, disk: &dyn Disk) -> Result<Controller, Error> {
+async fn observe(
+    config: &mut ServerConfig,
+    sasl: &Sasl,
+    disk: &dyn Disk,
+    purpose: Purpose,
+) -> Result<Controller, Error> {
     let cluster_id = check_identity_of(config, disk)?;
     let mut of_quorum = describe_quorum(config, cluster_id, Uuid::nil(), None, disk)?;
     startup::security::of_controller(&mut of_quorum, config, sasl)?;
@@ -103,7 +109,7 @@ async fn observe(config: &mut ServerConfig, sasl: &Sasl, disk: &dyn Disk) -> Res
         sasl.opening = Opening::ApiVersions;
     }
 
-    let controller = Controller::join(of_quorum).await?;
+    let controller = Controller::join(of_quorum, purpose).await?;
     config.cluster_id = Some(controller.cluster_id().await);
     Ok(controller)
 }
@@ -127,9 +133,9 @@ pub(in crate::startup) async fn enter(
     let mut dirs = is_kafkas.then(|| Dirs::lock(config, disk)).transpose()?;
     dirs.as_ref().map(Dirs::check_writable).transpose()?;
 
-    let controller = observe(config, sasl, &**disk).await?;
+    let controller = observe(config, sasl, &**disk, Purpose::JoinedBroker).await?;
     let image = controller.image();
-    for warning in accept(check(config, dirs.as_ref(), &image))? {
+    for warning in accept(check(config, dirs.as_ref(), &image, Occasion::Start))? {
         tracing::warn!(target: LOG, "{warning}");
     }
 
@@ -138,7 +144,7 @@ pub(in crate::startup) async fn enter(
         disk.create_dir_durably(&home.join(kraft::DIRECTORY))?;
         kept_security::update(&**disk, config, &image);
         disk.replace(&home.join(JOINED), b"")?;
-        dirs.as_mut().map(Dirs::guard).transpose()?;
+        dirs.as_mut().map(Dirs::take_from_kafka).transpose()?;
     }
     tracing::info!(
         target: LOG,
@@ -149,13 +155,27 @@ pub(in crate::startup) async fn enter(
     Ok(controller)
 }
 
-fn check(config: &ServerConfig, dirs: Option<&Dirs>, image: &MetadataImage) -> Findings {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Start,
+    DryRun,
+}
+
+fn check(config: &ServerConfig, dirs: Option<&Dirs>, image: &MetadataImage, occasion: Occasion) -> Findings {
     // If Milena has run last under this id, missing logs are a loss that any start handles, and no sign of a wrong `log.dirs`.
     let dirs = dirs.filter(|_| image.brokers.get(config.node_id).is_none() || image.runs_kafka(config.node_id));
     let mut findings = match dirs {
         Some(dirs) => check_node(config, dirs, image),
-        None => Findings { refusals: security::of_adoption(config, image), warnings: Vec::new() },
+        None => Findings {
+            refusals: security::of_adoption(config, image),
+            warnings: adopt::changed_effects(image, config.node_id),
+        },
     };
+    if image.runs_kafka(config.node_id) {
+        // At a start, an active registration is that of a killed Kafka.
+        let is_kafka_running = occasion == Occasion::DryRun && image.brokers.is_active(config.node_id);
+        findings.extend(endpoints::compare(config, image, is_kafka_running));
+    }
     findings.refusals.extend(join::check(image).refusals);
     findings.warnings.extend(dirs.and(warning_of_root(config)));
     findings
@@ -174,12 +194,16 @@ pub(in crate::startup) fn lacks_eligible_log(image: &MetadataImage, id: i32, dir
 }
 
 /// Reads the metadata from Kafka's controllers, for a command that runs in place of the broker or beside it.
-async fn current_image(config: &mut ServerConfig, disk: &dyn Disk) -> Result<Arc<MetadataImage>, Error> {
+pub(super) async fn current_image(
+    config: &mut ServerConfig,
+    disk: &dyn Disk,
+    purpose: Purpose,
+) -> Result<Arc<MetadataImage>, Error> {
     if !config.joins_kafka() {
         kept_security::apply_joined(disk, config)?;
     }
     let sasl = startup::security::load(config, disk)?;
-    Ok(observe(config, &sasl, disk).await?.image())
+    Ok(observe(config, &sasl, disk, purpose).await?.image())
 }
 
 /// Runs the checks of a start, and says how this broker would differ from Kafka's. It writes nothing.
@@ -190,13 +214,15 @@ pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehea
     }
     let dirs = is_formatted(&config, &*disk).then(|| Dirs::lock(&mut config, &disk)).transpose()?;
     dirs.as_ref().map(Dirs::check_writable).transpose()?;
-    let image = current_image(&mut config, &*disk).await?;
+    let image = current_image(&mut config, &*disk, Purpose::JoinedBroker).await?;
 
     let log_dirs = dirs.as_ref().map_or(&[][..], Dirs::log_dirs);
     let mut report = adopt::report(&image, config.node_id, log_dirs, &config.static_config, now);
-    let mut findings = check(&config, dirs.as_ref(), &image);
+    let mut findings = check(&config, dirs.as_ref(), &image, Occasion::DryRun);
+    findings.warnings.extend(startup::security::certificate_warnings(&config));
     if !config.joins_kafka() {
         findings.refusals.extend(join::check_withheld(&image, config.node_id).refusals);
+        findings.warnings.extend(endpoints::renamed_by_adoption(&config, &image));
         findings.warnings.extend((!config.tls.is_empty()).then(|| {
             let keys = TLS_KEYS_THAT_KAFKA_IGNORES.join(", ");
             format!("Not checked: the migration refuses dynamic configs for {keys} that differ from this file")
@@ -225,41 +251,4 @@ pub(super) async fn rehearse(mut config: ServerConfig, now: i64) -> Result<Rehea
     findings.warnings.extend(Box::pin(super::differences::from_kafka(&config, &image)).await);
     findings.warnings.extend(join::OFF_WHILE_JOINED.map(|what| format!("Off while joined: {what}")));
     Ok(Rehearsal { report, findings })
-}
-
-/// Checks that Kafka can start on the directories of a joined broker.
-async fn check_release(config: &mut ServerConfig, dirs: &Dirs) -> Result<Findings, Error> {
-    let image = current_image(config, &*dirs.disk).await?;
-    let mut findings = join::check_release(&image, config.node_id, dirs.log_dirs());
-    if kept_security::is_used(config, &image) {
-        findings.warnings.push(
-            "This broker has dynamic configs for TLS or SASL. Until Kafka has reached its controller, it uses the \
-             values that it had before Milena, or those in the configuration file"
-                .to_owned(),
-        );
-    }
-    Ok(findings)
-}
-
-/// As [`release`], without a change. It works beside the running broker.
-pub(super) async fn rehearse_release(mut config: ServerConfig, dirs: &Dirs) -> Result<Rehearsal, Error> {
-    let report = vec!["This broker's log dirs. The other nodes keep running".to_owned()];
-    Ok(Rehearsal { report, findings: check_release(&mut config, dirs).await? })
-}
-
-/// Gives the directories of a stopped broker to Kafka. No other node takes part.
-pub(super) async fn release(mut config: ServerConfig, mut dirs: Dirs, say: fn(&str)) -> Result<(), Error> {
-    say("Reading the metadata from Apache Kafka's controllers.");
-    for warning in accept(check_release(&mut config, &dirs).await?)? {
-        say(&format!("warning: {warning}"));
-    }
-
-    for meta in &mut dirs.metas {
-        meta.other.retain(|key, _| key != quorum_id::KEY && key != INITIAL_CONTROLLERS);
-    }
-    // The files go last: with the guard and without them, the directories would pass for an unfinished adoption.
-    dirs.lift()?;
-    dirs.remove(&[JOINED, JOINED_FILE])?;
-    say("Released. You can now start Apache Kafka on these directories, in the version that the other brokers run.");
-    Ok(())
 }

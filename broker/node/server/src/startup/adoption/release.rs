@@ -15,6 +15,7 @@ use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 
 use super::dirs::Dirs;
+use super::leave::{self, Checks};
 use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, Source, accept, gone_nodes, read_mark};
 use crate::kafka_guard::RELEASED;
 use crate::startup::check::ReadOnly;
@@ -37,7 +38,13 @@ const LOG_ENDS: &str = "log ends";
 ///
 /// # Errors
 /// Why the node is not released. The command may be repeated.
-pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, say: fn(&str)) -> Result<(), Error> {
+pub async fn release(
+    mut config: ServerConfig,
+    disk: Arc<dyn Disk>,
+    env: Env,
+    checks: Checks,
+    say: fn(&str),
+) -> Result<(), Error> {
     let gone = gone_nodes(&config)?;
     let mut dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
@@ -48,8 +55,9 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
         return Err(StartError::MetadataElsewhere { found, expected }.into());
     }
     if is_joined(&config, &dirs)? {
-        return Box::pin(super::join::release(config, dirs, say)).await;
+        return Box::pin(leave::release(config, dirs, checks, say)).await;
     }
+    require_all(checks)?;
     let sasl = security::load(&mut config, &*disk)?;
     let mut controller = describe(&mut config, &dirs).await?;
     security::of_controller(&mut controller, &config, &sasl)?;
@@ -92,13 +100,14 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
 }
 
 /// Runs the checks of a release that need no other node. It works beside the running node.
-pub async fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal, Error> {
+pub async fn rehearse_release(mut config: ServerConfig, env: &Env, checks: Checks) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
     if is_joined(&config, &dirs)? {
-        return Box::pin(super::join::rehearse_release(config, &dirs)).await;
+        return Box::pin(leave::rehearse(config, &dirs, checks)).await;
     }
+    require_all(checks)?;
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         let report = vec![
             "Kafka's own metadata will be used: this node was already released to Kafka, or never finished the \
@@ -130,6 +139,16 @@ fn is_joined(config: &ServerConfig, dirs: &Dirs) -> Result<bool, Error> {
     Ok((is_under_kafka || super::join::has_joined(config, &*dirs.disk)?)
         && !dirs.has(ADOPTING)?
         && !dirs.has(RELEASING)?)
+}
+
+fn require_all(checks: Checks) -> Result<(), Refusal> {
+    match checks {
+        Checks::All => Ok(()),
+        Checks::Local => Err(Refusal::new(
+            "This node is not a joined broker, so its release must give Milena's metadata to Kafka",
+            "Remove --without-metadata",
+        )),
+    }
 }
 
 /// Describes the controller. A node that met the others in ZooKeeper has its address from there.
@@ -286,6 +305,7 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
         crate::kept_security::JOINED_FILE,
         bootstrap_records::FILE,
     ])?;
+    dirs.remove_notes()?;
     let log = dirs.path(kraft::DIRECTORY);
     dirs.disk.create_dir_all(&log)?;
 
@@ -334,7 +354,8 @@ fn abandon_adoption(dirs: &mut Dirs) -> Result<(), Error> {
         meta.other.remove(crate::startup::quorum_id::KEY);
         meta.directory_id.take_if(|_| meta.version == 0);
     }
-    dirs.lift()
+    dirs.lift()?;
+    dirs.remove_notes()
 }
 
 /// Tells the operator what to start.

@@ -1,0 +1,110 @@
+//! The addresses that a broker registers when it takes the place of a Kafka.
+
+use std::net::{IpAddr, ToSocketAddrs as _};
+
+use milena_adoption::{Findings, Refusal};
+use milena_config::{Advertised, Endpoint, ServerConfig};
+use milena_metadata::MetadataImage;
+use milena_system::host_names::name_of;
+
+use crate::startup::registration::host_name;
+
+/// Lets each listener without an advertised host advertise the machine's canonical name, as Kafka's does.
+pub(in crate::startup) fn advertise_as_kafka(config: &mut ServerConfig) {
+    let mut canonical = None;
+    for listener in config.listeners.iter_mut().filter(|it| it.advertised == Advertised::AsReached) {
+        let host = canonical.get_or_insert_with(|| canonical_name(&host_name(), addresses_of, name_of)).clone();
+        listener.advertised = Advertised::Endpoint(Endpoint { host, port: listener.port });
+    }
+}
+
+fn addresses_of(host: &str) -> Vec<IpAddr> {
+    let mut addresses: Vec<IpAddr> = (host, 0).to_socket_addrs().into_iter().flatten().map(|it| it.ip()).collect();
+    addresses.sort_by_key(IpAddr::is_ipv6);
+    addresses
+}
+
+/// As Java's `getCanonicalHostName`: the name of the host's first address if that name leads back to it, or else the address.
+fn canonical_name(
+    host: &str,
+    addresses_of: impl Fn(&str) -> Vec<IpAddr>,
+    name_of: impl Fn(IpAddr) -> Option<String>,
+) -> String {
+    let Some(&address) = addresses_of(host).first() else { return host.to_owned() };
+    name_of(address).filter(|name| addresses_of(name).contains(&address)).unwrap_or_else(|| address.to_string())
+}
+
+/// Compares the addresses that this broker would register with those that a Kafka has registered under its id.
+///
+/// An address that the file states gets only a warning once that Kafka has stopped: a restarted Kafka would register it too.
+pub(super) fn compare(config: &ServerConfig, image: &MetadataImage, is_kafka_running: bool) -> Findings {
+    let mut findings = Findings::default();
+    let Some(broker) = image.brokers.get(config.node_id) else { return findings };
+    for listener in &config.listeners {
+        let (Advertised::Endpoint(ours), Some(theirs)) = (&listener.advertised, broker.end_point(&listener.name))
+        else {
+            continue;
+        };
+        if ours.host.eq_ignore_ascii_case(&theirs.host) && [0, theirs.port].contains(&ours.port) {
+            continue;
+        }
+
+        let difference = Refusal::new(
+            format!(
+                "Kafka has registered the listener {} at {}:{}, but Milena would register {}:{}",
+                listener.name, theirs.host, theirs.port, ours.host, ours.port
+            ),
+            "Set advertised.listeners to the address that clients and the other brokers must use",
+        );
+        if is_kafka_running || !names_host(config, &ours.host) {
+            findings.refusals.push(difference);
+        } else {
+            findings.warnings.push(difference.to_string());
+        }
+    }
+    findings
+}
+
+fn names_host(config: &ServerConfig, host: &str) -> bool {
+    let values = ["advertised.listeners", "listeners"].into_iter().filter_map(|key| config.static_config.get(key));
+    values.flat_map(|value| value.split(',')).any(|listener| {
+        let address = listener.split_once("://").and_then(|(_, address)| address.rsplit_once(':'));
+        address.is_some_and(|(named, _)| named.trim_matches(['[', ']']) == host)
+    })
+}
+
+/// Warnings for a migration after which the other brokers would know this one by another name.
+pub(super) fn renamed_by_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<String> {
+    let Some(broker) = image.brokers.get(config.node_id).filter(|_| image.brokers.iter().count() > 1) else {
+        return Vec::new();
+    };
+    let ours = host_name();
+    let unadvertised = config.listeners.iter().filter(|it| it.advertised == Advertised::AsReached);
+    let renamed = unadvertised.filter_map(|it| broker.end_point(&it.name).map(|theirs| (&it.name, &theirs.host)));
+    renamed
+        .filter(|(_, theirs)| !theirs.eq_ignore_ascii_case(&ours))
+        .map(|(name, theirs)| {
+            format!(
+                "The listener {name} is registered with the host {theirs}, but Milena will register {ours}. To keep \
+                 the name, set advertised.listeners"
+            )
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_canonical_name_must_lead_back_to_the_machines_address() {
+        let own = IpAddr::from([10, 0, 0, 2]);
+        let addresses_of = |host: &str| Vec::from_iter(host.starts_with("kafka2").then_some(own));
+        let canonical = |host, name: Option<&str>| canonical_name(host, addresses_of, |_| name.map(str::to_owned));
+
+        assert_eq!(canonical("kafka2", Some("kafka2.corp.example")), "kafka2.corp.example");
+        assert_eq!(canonical("kafka2", Some("other.example")), "10.0.0.2");
+        assert_eq!(canonical("kafka2", None), "10.0.0.2");
+        assert_eq!(canonical("unknown", None), "unknown");
+    }
+}

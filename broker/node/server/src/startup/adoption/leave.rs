@@ -1,0 +1,91 @@
+//! Gives the directories of a joined broker to Apache Kafka. No other node takes part.
+
+use std::io::ErrorKind;
+
+use milena_adoption::{Findings, Refusal, join};
+use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
+use milena_controller::adoption::Error;
+use milena_metadata::kraft::Purpose;
+use milena_replica::replica::{INTEGRITY, listed_replicas};
+
+use super::dirs::Dirs;
+use super::join::{JOINED, current_image};
+use super::{Rehearsal, accept};
+use crate::kept_security::{self, JOINED_FILE};
+use crate::startup::quorum_id;
+
+/// Which checks a release makes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Checks {
+    /// It compares the log dirs with the metadata.
+    All,
+    /// It reads only this node's files. Only a joined broker can be released so.
+    Local,
+}
+
+/// Checks that Kafka can start on the directories.
+async fn check(config: &mut ServerConfig, dirs: &Dirs, checks: Checks) -> Result<Findings, Error> {
+    if checks == Checks::Local {
+        return check_locally(dirs);
+    }
+
+    let image = current_image(config, &*dirs.disk, Purpose::Release).await.map_err(|error| {
+        Refusal::new(error.to_string(), "To skip the checks that need the metadata, add --without-metadata")
+    })?;
+    let mut findings = join::check_release(&image, config.node_id, dirs.log_dirs());
+    if kept_security::is_used(config, &image) {
+        findings.warnings.push(
+            "This broker has dynamic configs for TLS or SASL. Until Kafka has reached its controller, it uses the \
+             values that it had before Milena, or those in the configuration file"
+                .to_owned(),
+        );
+    }
+    Ok(findings)
+}
+
+fn check_locally(dirs: &Dirs) -> Result<Findings, Error> {
+    let mut doubted = Vec::new();
+    for dir in dirs.log_dirs() {
+        let path = dir.path().join(INTEGRITY);
+        let bytes = match dirs.disk.read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            bytes => bytes?,
+        };
+        doubted.extend(listed_replicas(&String::from_utf8_lossy(&bytes)).ok_or_else(|| {
+            let reason = format!("{} is corrupt, so it is unknown which logs lack records", path.display());
+            Refusal::new(reason, "To give the logs to Kafka as they are, remove that file")
+        })?);
+    }
+    Ok(join::check_release_locally(dirs.log_dirs(), &doubted, INTEGRITY))
+}
+
+/// As [`release`], without a change. It works beside the running broker.
+pub(super) async fn rehearse(mut config: ServerConfig, dirs: &Dirs, checks: Checks) -> Result<Rehearsal, Error> {
+    let report = vec!["This broker's log dirs. The other nodes keep running".to_owned()];
+    Ok(Rehearsal { report, findings: check(&mut config, dirs, checks).await? })
+}
+
+/// Releases a stopped broker.
+pub(super) async fn release(
+    mut config: ServerConfig,
+    mut dirs: Dirs,
+    checks: Checks,
+    say: fn(&str),
+) -> Result<(), Error> {
+    if checks == Checks::All {
+        say("Reading the metadata from Apache Kafka's controllers.");
+    }
+    for warning in accept(check(&mut config, &dirs, checks).await?)? {
+        say(&format!("warning: {warning}"));
+    }
+
+    for meta in &mut dirs.metas {
+        meta.other.retain(|key, _| key != quorum_id::KEY && key != INITIAL_CONTROLLERS);
+    }
+    // The files go last: with the guard and without them, the directories would pass for an unfinished adoption.
+    dirs.lift()?;
+    dirs.remove_notes()?;
+    dirs.remove(&[JOINED, JOINED_FILE])?;
+    say("Released. You can now start Apache Kafka on these directories, in the version that the other brokers run.");
+    Ok(())
+}
