@@ -40,6 +40,13 @@ impl LoggedErrors {
     }
 }
 
+/// Fails if a Kafka broker has received one of Milena's own requests, or if a joined Milena has advised a command that is off.
+pub(crate) fn check_joined_log(log: &str) -> Outcome {
+    let forbidden = ["Unexpected api key", "milena verify", "milena guard", "milena features"];
+    let line = log.lines().find(|line| forbidden.iter().any(|text| line.contains(text)));
+    line.map_or(Ok(()), |line| Err(format!("a broker of a joined cluster has logged: {line}").into()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,6 +15,7 @@ mod progress;
 mod quorum;
 mod scratch;
 mod tables;
+mod unclean;
 
 use std::{
     fs,
@@ -32,7 +33,7 @@ use crate::{
     cluster::{Program, Release, Tools},
     crash_groups,
     faults::loop_disk,
-    logged_errors::LoggedErrors,
+    logged_errors::{LoggedErrors, check_joined_log},
     print_line,
     testbed::{
         FREQUENT_SNAPSHOTS, PAST, changes,
@@ -79,7 +80,7 @@ pub(crate) struct Options {
     /// A disk or the store damages something before each fault, and the cluster must heal by itself.
     #[arg(long, conflicts_with = "tables")]
     damage: bool,
-    /// Under Kafka's controllers, with one or two Kafka brokers.
+    /// Under Kafka's controllers, with one or two Kafka brokers. Each round has an unclean election of a compacted partition.
     #[arg(long, conflicts_with_all = ["tables", "tiered", "damage"])]
     joined: bool,
     /// Only Milena brokers lead, so the round has the full load and time retention. All three brokers run Milena, because after a
@@ -243,6 +244,9 @@ fn live(
             changes::set_for_topic(nodes, large::PLAIN, "remote.storage.enable", "true")?;
         }
     }
+    if options.joined {
+        story.push(unclean::strike(nodes, random)?);
+    }
     for nth in 0..random.random_range(FAULTS).min(options.faults) {
         thread::sleep(Duration::from_millis(random.random_range(0..1_000)));
         let fault = first
@@ -289,6 +293,9 @@ fn live(
 
     network.nodes().try_for_each(|id| {
         let log = nodes.node(id).log();
+        if options.joined {
+            check_joined_log(&log)?;
+        }
         if let Some(line) = log.lines().find(|line| line.contains("LogCleaningException")) {
             return Err(format!("Kafka on node {id} cannot compact a log: {line}").into());
         }

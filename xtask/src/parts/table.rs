@@ -101,9 +101,9 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "joining",
         when: When::Long,
-        tools: &[Librdkafka, Kcat, Kafka, Kafka3],
+        tools: &[Librdkafka, Kcat, Kafka, Kafka3, OldKafkas],
         input: TestBuild,
-        minutes: 35,
+        minutes: 45,
         steps: &[
             Run(&["compat joining"]),
             Run(&["compat joining-guide"]),

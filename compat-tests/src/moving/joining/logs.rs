@@ -14,7 +14,7 @@ use crate::{
     zookeeper::setup::{require, until},
 };
 
-fn until_leads(site: &Site, id: usize, topic: &str) -> Outcome {
+pub(super) fn until_leads(site: &Site, id: usize, topic: &str) -> Outcome {
     until_partition(site, (id, topic), &format!("is led by {id}"), |it| it.leader_id.0 == id as i32)
 }
 
@@ -130,6 +130,8 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
     })?;
     until_values(site, "old", &["first", "second", "third"])?;
 
+    until(|| require(site.said(MILENA).contains("Reassign it to another broker"), "a warning of the replica"))?;
+
     // Kafka's broker would not know of the hole.
     let said = site.said_beside(MILENA, "release --dry-run", 1)?;
     require(said.contains("Kafka would take their logs for complete"), &said)?;
@@ -142,7 +144,12 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
 
     // Without the other replica, only the operator can give up the first record.
     site.stop(&[KAFKA])?;
-    tool(site, &format!("configs {}", until_warned(site)?))?;
+    let consent = until_warned(site)?;
+    let said = site.said_beside(MILENA, "release --dry-run", 1)?;
+    require(said.contains("may be the last copies") && !said.contains("Move their directories"), &said)?;
+    let said = tool(site, "recover-partitions").err().ok_or("no partition waits")?.to_string();
+    require(said.contains(&consent) && said.contains("--election-type unclean --topic old --partition 0"), &said)?;
+    tool(site, &format!("configs {consent}"))?;
     until(|| tool(site, "leader-election --election-type unclean --topic old --partition 0"))?;
     until_leads(site, MILENA, "old")?;
     until_values(site, "old", &["second", "third"])
@@ -187,6 +194,12 @@ pub(super) fn new_disk(site: &mut Site) -> Outcome {
     until(|| require(dir.join("meta.properties").exists(), "the formatted log dir"))?;
     site.kill(&[KAFKA])?;
 
+    // A kill a moment earlier leaves the directory marked as joined, but not formatted.
+    site.launch(Milena, &[KAFKA])?;
+    until(|| require(site.said(KAFKA).contains("Joining the Apache Kafka cluster"), "the start after the kill"))?;
+    site.kill(&[KAFKA])?;
+    fs::remove_file(dir.join("meta.properties"))?;
+
     site.launch(Milena, &[KAFKA])?;
     site.node_mut(KAFKA).until_it_answers()?;
     until_partition(site, (KAFKA, "kept"), "is whole", |it| it.isr_nodes.len() == 2)?;
@@ -195,7 +208,7 @@ pub(super) fn new_disk(site: &mut Site) -> Outcome {
 }
 
 /// The options of the command with which Milena's warning says that its losses are accepted.
-fn until_warned(site: &Site) -> Outcome<String> {
+pub(super) fn until_warned(site: &Site) -> Outcome<String> {
     until(|| {
         let said = site.said(MILENA);
         let command = said.split_once("kafka-configs.sh --bootstrap-server HOST:PORT ").ok_or("no warning")?.1;

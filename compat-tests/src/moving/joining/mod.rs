@@ -2,10 +2,12 @@
 
 pub(crate) mod guide;
 mod logs;
+mod replacement;
 mod replicas;
 mod rules;
 mod security;
 mod steps;
+mod way_back;
 
 use std::{
     fs,
@@ -29,9 +31,10 @@ use super::{
 use crate::{
     Outcome,
     cluster::{
-        Release::{V3_9_1, V4_4_0},
+        Release::{V3_9_1, V4_0_1, V4_4_0},
         Tools,
     },
+    logged_errors::check_joined_log,
     side_by_side,
     zookeeper::setup::{require, until},
 };
@@ -67,6 +70,12 @@ const CASES: &[(&str, Case)] = &[
     ("lost-segment-4.4", (PAIR, logs::lost_segment)),
     ("cut-log-4.4", (PAIR, logs::cut_log)),
     ("new-disk-4.4", (PAIR, logs::new_disk)),
+    ("diverged-4.4", (PAIR, way_back::diverged_compacted_log)),
+    ("diverged-3.9", (Layout { release: V3_9_1, ..PAIR }, way_back::diverged_compacted_log)),
+    ("corrupt-4.4", (PAIR, way_back::corrupt_log)),
+    ("without-metadata-4.4", (PAIR, way_back::without_metadata)),
+    ("same-file-3.9", (Layout { release: V3_9_1, ..PAIR }, replacement::same_file)),
+    ("markers-4.4", (PAIR, replacement::markers_share_a_connection)),
     ("mistakes-4.4", (PAIR, steps::mistakes)),
     ("rule-newest-fetch", (PAIR, rules::only_the_newest_fetch_is_answered)),
     ("rule-committed-metadata", (PATIENT_VOTERS, rules::uncommitted_metadata_is_ignored)),
@@ -75,13 +84,17 @@ const CASES: &[(&str, Case)] = &[
     ("security-3.9", (Layout { release: V3_9_1, ..PAIR }, security::with_tls_sasl_and_acls)),
     ("steps-4.4", (THREE_BROKERS, steps::there_and_back)),
     ("steps-3.9", (Layout { release: V3_9_1, ..THREE_BROKERS }, steps::there_and_back)),
+    ("faults-4.0", (Layout { release: V4_0_1, ..THREE_BROKERS }, steps::few_faults)),
     ("faults-4.4", (Layout { quorum: Dynamic, roles: THREE_VOTERS, ..THREE_BROKERS }, steps::faults)),
 ];
 
 /// True if all chosen cases pass. They run one at a time, as those of `compat moving`.
 pub(crate) fn run(tools: &Tools, only: Option<&str>) -> bool {
     side_by_side::run_with(1, "joining", CASES, only, |name, (layout, case)| {
-        Site::create(tools, *layout)?.attempt(&format!("joining-{name}"), case)
+        Site::create(tools, *layout)?.attempt(&format!("joining-{name}"), |site| {
+            case(site)?;
+            site.with_role("broker").into_iter().try_for_each(|id| check_joined_log(&site.node(id).log()))
+        })
     })
 }
 

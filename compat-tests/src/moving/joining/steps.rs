@@ -19,7 +19,6 @@ use crate::{
     zookeeper::setup::{require, until},
 };
 
-const ROUNDS: usize = 20;
 /// Longer than a broker's session.
 const FREEZE: Duration = Duration::from_secs(12);
 
@@ -83,11 +82,19 @@ pub(super) fn there_and_back(site: &mut Site) -> Outcome {
 
 /// One fault after the other, in a cluster with both programs. The seed chooses them.
 pub(super) fn faults(site: &mut Site) -> Outcome {
+    strike(site, 20)
+}
+
+pub(super) fn few_faults(site: &mut Site) -> Outcome {
+    strike(site, 6)
+}
+
+fn strike(site: &mut Site, rounds: usize) -> Outcome {
     use Fault::{Freeze, FreezeController, Kill, KillAndSwap, KillController, Swap};
     begin(site)?;
     let (mut trip, mut random) = (Trip::on_running(site, Kafka)?, seeded());
 
-    for round in 1..=ROUNDS {
+    for round in 1..=rounds {
         let fault = *[Kill, Freeze, Swap, KillAndSwap, KillController, FreezeController]
             .choose(&mut random)
             .ok_or("no fault")?;
@@ -141,6 +148,13 @@ pub(super) fn mistakes(site: &mut Site) -> Outcome {
     says(dry_run(site)?, "set adoption.join=true")?;
     site.launch(Milena, &[MILENA])?;
     until(|| says(site.said(MILENA), "this broker needs adoption.join=true"))?;
+    // The controller logged an error for each attempt to connect, about 30 in a second.
+    let errors = |site: &Site| {
+        thread::sleep(Duration::from_secs(3));
+        site.said(1).matches(" ERROR ").count()
+    };
+    let (before, after) = (errors(site), errors(site));
+    require(before == after, &format!("no further errors of Kafka's controller, but {before} became {after}"))?;
     site.kill(&[MILENA])?;
     site.node(MILENA).add_settings("adoption.join=true\n")?;
     says(dry_run(site)?, "give it empty log dirs")?;

@@ -1,0 +1,186 @@
+//! Kafka takes a node back after accidents: an unclean election, a corrupt log, metadata that Milena cannot get.
+
+use std::{fs, io::Write as _, path::PathBuf, process::Command};
+
+use milena_protocol::record_batch::batches;
+
+use super::{
+    KAFKA, MILENA, balance, begin,
+    logs::{until_leads, until_warned},
+    replicas, tool, tool_at, until_partition, until_values, write,
+};
+use crate::{
+    Outcome,
+    moving::{
+        clients::create_topic,
+        site::{
+            Side::{Kafka, Milena},
+            Site,
+        },
+    },
+    raw::{
+        Batch, Connection,
+        requests::{Topic, fetch, from_offset},
+    },
+    run_command,
+    zookeeper::setup::{require, until},
+};
+
+const FIRST_SEGMENT: &str = "00000000000000000000.log";
+
+/// The names in the Milena node's log dir that contain this text.
+fn entries(site: &Site, text: &str) -> Outcome<Vec<String>> {
+    let names = fs::read_dir(site.node(MILENA).data_dir())?.map(|it| Ok(it?.file_name().display().to_string()));
+    let mut names = names.collect::<Outcome<Vec<_>>>()?;
+    names.retain(|name| name.contains(text));
+    Ok(names)
+}
+
+fn release(site: &mut Site, arguments: &str) -> Outcome {
+    site.release(&[MILENA], arguments)?;
+    let left = entries(site, "milena")?;
+    require(left.is_empty(), &format!("no file of Milena after the release, not {left:?}"))
+}
+
+fn elect_uncleanly(site: &Site, id: usize, topic: &str) -> Outcome {
+    // A lone replica that was the last leader is elected without a request.
+    until(|| {
+        let said = tool(site, &format!("leader-election --election-type unclean --topic {topic} --partition 0"))?;
+        require(!said.contains("Error"), &said)
+    })?;
+    until_leads(site, id, topic)
+}
+
+/// The compacted replica never followed again, sent Kafka a private request, and could not lead when it was the last copy.
+pub(super) fn diverged_compacted_log(site: &mut Site) -> Outcome {
+    let set = |site: &Site, id, lines| write(site, id, "table --reader-property parse.key=true", "-1", lines);
+    begin(site)?;
+    create_topic(site, "table", &format!("--replica-assignment {MILENA}:{KAFKA} --config cleanup.policy=compact"))?;
+    set(site, MILENA, "a\tfirst\n")?;
+    site.stop(&[KAFKA])?;
+    set(site, MILENA, "a\tonly on Milena\n")?;
+    site.stop(&[MILENA])?;
+
+    site.launch(Kafka, &[KAFKA])?;
+    site.node_mut(KAFKA).until_it_answers()?;
+    elect_uncleanly(site, KAFKA, "table")?;
+    set(site, KAFKA, "b\tsecond\n")?;
+    site.start(Milena, &[MILENA])?;
+    replicas::until_equal(site)?;
+
+    site.stop(&[KAFKA])?;
+    until_values(site, "table", &["first", "second"])?;
+    site.stop(&[MILENA])?;
+    release(site, "release")?;
+    site.launch(Kafka, &[MILENA])?;
+    site.node_mut(MILENA).until_it_answers()?;
+    until_values(site, "table", &["first", "second"])?;
+
+    let mut quarantined = Vec::new();
+    for name in entries(site, ".aside.log")? {
+        quarantined.extend(fs::read(site.node(MILENA).data_dir().join(name))?);
+    }
+    require(String::from_utf8_lossy(&quarantined).contains("only on Milena"), "the quarantined record")
+}
+
+/// Changes the value of the first record, and reads it. The stopped broker then starts with a note of the corruption.
+fn corrupt_and_read(site: &mut Site, topic: &str) -> Outcome<PathBuf> {
+    let dir = site.node(MILENA).data_dir().join(format!("{topic}-0"));
+    let file = fs::OpenOptions::new().write(true).open(dir.join(FIRST_SEGMENT))?;
+    std::os::unix::fs::FileExt::write_all_at(&file, b"!", file.metadata()?.len() - 2)?;
+    // The broker verifies only what it reads from the device.
+    file.sync_all()?;
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+
+    let request = fetch(11, Topic { name: topic, id: uuid::Uuid::nil() }, vec![from_offset(0, 0)]);
+    until(|| {
+        Connection::open(&site.node(MILENA).bootstrap())?.call(11, &request)?;
+        let noted = fs::read_to_string(site.node(MILENA).data_dir().join("milena-logs.integrity"))?;
+        require(noted.contains(r#""corrupt":{"0""#), "a note of the corruption")
+    })?;
+    Ok(dir)
+}
+
+/// Follows the advice for a corrupt replica, first beside a leader and then as the last copy. The note of the first corruption
+/// kept the log offline that Kafka had copied in its place.
+pub(super) fn corrupt_log(site: &mut Site) -> Outcome {
+    begin(site)?;
+    create_topic(site, "hurt", &format!("--replica-assignment {MILENA}:{KAFKA} --config segment.ms=1"))?;
+    for line in ["first\n", "second\n"] {
+        write(site, MILENA, "hurt", "-1", line)?;
+    }
+    let dir = corrupt_and_read(site, "hurt")?;
+    until_leads(site, KAFKA, "hurt")?;
+    site.kill(&[MILENA])?;
+
+    for arguments in ["release", "release --without-metadata"] {
+        let said = site.said_beside(MILENA, arguments, 1)?;
+        require(said.contains("hurt-0") && said.contains("out of the log dirs"), &said)?;
+    }
+    fs::rename(&dir, site.node(MILENA).scratch_dir().join("hurt-0"))?;
+    let note = fs::read(site.node(MILENA).data_dir().join("milena-logs.integrity"))?;
+    release(site, "release")?;
+    site.start(Kafka, &[MILENA])?;
+    site.stop(&[MILENA])?;
+
+    // An earlier release has left the note.
+    fs::write(site.node(MILENA).data_dir().join("milena-logs.integrity"), note)?;
+    site.start(Milena, &[MILENA])?;
+    balance(site)?;
+
+    site.stop(&[KAFKA])?;
+    corrupt_and_read(site, "hurt")?;
+    until(|| require(site.said(MILENA).contains(r#"run "milena repair""#), "the advice to repair the log"))?;
+    site.kill(&[MILENA])?;
+    run_command(Command::new(&site.tools.milena).arg("repair").arg(&dir).arg("--yes"))?;
+    site.launch(Milena, &[MILENA])?;
+    tool(site, &format!("configs {}", until_warned(site)?))?;
+    until_partition(site, (MILENA, "hurt"), "is online", |it| !it.offline_replicas.contains(&(MILENA as i32).into()))?;
+    elect_uncleanly(site, MILENA, "hurt")?;
+    until_values(site, "hurt", &["second"])
+}
+
+/// Appends a quota with an unknown key to the log of the stopped controller, as a later Kafka could.
+fn append_unknown_quota(site: &Site) -> Outcome {
+    let path = site.node(1).data_dir().join("__cluster_metadata-0").join(FIRST_SEGMENT);
+    let stored = fs::read(&path)?;
+    let last = batches(&stored).last().ok_or("the metadata log is empty")??;
+    let (base_offset, leader_epoch) = (last.header().next_offset(), last.header().leader_epoch);
+
+    let record = "\x01\x0e\0\x02\x05user\x06alice\0\x0blater_rate\x40\x59\0\0\0\0\0\0\0\0";
+    let batch = Batch { base_offset, leader_epoch, ..Batch::new(last.header().max_timestamp, &[record]) }.encode();
+    Ok(fs::OpenOptions::new().append(true).open(path)?.write_all(&batch)?)
+}
+
+/// An unknown quota stopped the broker and its release. Without a controller, no release was possible.
+pub(super) fn without_metadata(site: &mut Site) -> Outcome {
+    begin(site)?;
+    create_topic(site, "kept", &format!("--replica-assignment {MILENA}:{KAFKA}"))?;
+    write(site, MILENA, "kept", "-1", "first\n")?;
+    site.stop(&[KAFKA])?;
+    site.stop(&[MILENA, 1])?;
+
+    append_unknown_quota(site)?;
+    site.launch(Kafka, &[1])?;
+    site.launch(Milena, &[MILENA])?;
+    until_leads(site, MILENA, "kept")?;
+    require(site.said(MILENA).contains("invalid quota key"), "a warning of the unknown quota")?;
+    tool_at(site, &site.node(MILENA).bootstrap(), "console-producer --topic kept", "second\n")?;
+    site.beside(MILENA, "release --dry-run", 0)?;
+    site.stop(&[MILENA, 1])?;
+
+    site.node(MILENA).add_settings("initial.broker.registration.timeout.ms=1000\n")?;
+    let said = site.said_beside(MILENA, "release", 1)?;
+    require(said.contains("add --without-metadata"), &said)?;
+    site.node(MILENA).add_settings("initial.broker.registration.timeout.ms=600000\n")?;
+
+    let foreign = site.node(MILENA).data_dir().join("backup");
+    fs::create_dir(&foreign)?;
+    site.without_change(&[MILENA], |site| site.beside(MILENA, "release --without-metadata", 1))?;
+    fs::remove_dir(foreign)?;
+    release(site, "release --without-metadata")?;
+    require(site.said(MILENA).contains("Not checked without the metadata"), "the skipped checks")?;
+
+    site.start(Kafka, &site.all())?;
+    until_values(site, "kept", &["first", "second"])
+}
