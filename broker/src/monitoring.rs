@@ -59,6 +59,7 @@ impl Monitoring {
     /// Fails if the port in `metrics.listener` cannot be opened.
     pub(crate) fn open(ports: Ports, config: &ServerConfig) -> Result<Self, String> {
         let watched = Arc::new(Watched::new());
+        ports.of_jmx_exporter().for_each(|binding| binding.log());
         let opened = ports.metrics.into_iter().filter_map(|port| serving::open(port, config, &watched).transpose());
         Ok(Self {
             servers: opened.collect::<Result<_, _>>()?,

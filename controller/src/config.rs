@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
 use milena_metadata::Record;
-use milena_net::Connector;
+use milena_net::{Connector, hosts::Purpose};
 use uuid::Uuid;
 
 use crate::{access::Access, endpoints::Endpoints, node::NodeId};
@@ -33,8 +33,17 @@ pub struct ListenAddress {
     pub hosts: Vec<String>,
     /// The port.
     pub port: u16,
+    /// Whether the listener has the port to itself.
+    pub purpose: Purpose,
     /// Who gets in.
     pub access: Access,
+}
+
+impl ListenAddress {
+    /// A port on one host, without encryption or authentication.
+    pub fn open(host: &str, port: u16) -> Self {
+        Self { hosts: vec![host.to_owned()], port, purpose: Purpose::Listener, access: Access::default() }
+    }
 }
 
 /// How a dynamic quorum begins: one that `controller.quorum.voters` does not name.

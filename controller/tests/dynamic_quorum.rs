@@ -100,8 +100,7 @@ impl Node {
     async fn try_to_start(&self) -> Result<Controller, StartError> {
         let cluster_id = Some("cluster".to_owned());
         let mut config = ControllerConfig::new(self.id, self.key().directory_id, cluster_id, PathBuf::from("/data"));
-        config.listeners =
-            vec![ListenAddress { hosts: vec!["127.0.0.1".to_owned()], port: self.port, access: Default::default() }];
+        config.listeners = vec![ListenAddress::open("127.0.0.1", self.port)];
         config.endpoints = self.endpoints();
         if !self.is_controller {
             (config.is_controller, config.listeners, config.endpoints) = Default::default();

@@ -3,7 +3,7 @@
 use std::{fmt, process::ExitCode, sync::mpsc};
 
 use milena_config::{Loaded, Sources, explain, load};
-use milena_server::startup;
+use milena_server::startup::{self, Binding};
 use tracing::{Event, Level, Subscriber, field::Field};
 use tracing_subscriber::{
     Layer, Registry,
@@ -16,7 +16,8 @@ use crate::monitoring::{Defaults, Ports};
 /// Values up to this length have their origins in one column.
 const WIDTH: usize = 60;
 
-/// Prints every key that is set with its origin, then the warnings. A refusal is the start's: one line and exit code 1.
+/// Prints every key that is set with its origin, the addresses to bind, and the warnings.
+/// A refusal is the start's: one line and exit code 1.
 pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
     let loaded = load(sources);
     for (line, origin) in explain(sources, loaded.as_ref().ok().map(|loaded| &loaded.config)) {
@@ -29,7 +30,10 @@ pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
 
     let (sender, logged) = mpsc::channel();
     let checked = tracing::subscriber::with_default(Registry::default().with(Warnings(sender)), || {
-        Ports::read(&config, &sources.environment, Defaults::Closed)?;
+        let ports = Ports::read(&config, &sources.environment, Defaults::Closed)?;
+        for binding in Binding::of_listeners(&config).into_iter().chain(ports.of_jmx_exporter()) {
+            if binding.is_warning() { binding.log() } else { say(&binding.describe()) }
+        }
         startup::check(config).map_err(|error| error.to_string())
     });
     for warning in earlier_warnings.iter().cloned().chain(warnings).chain(logged.try_iter()) {

@@ -8,6 +8,7 @@ use std::fs;
 use milena_config::{STRIMZIS_REPORTER, ServerConfig, environment};
 use milena_http::Address;
 use milena_metrics::{Allowlist, Dialect, Rules};
+use milena_server::startup::Binding;
 
 use super::console::ConsolePort;
 use crate::port_keys::{Defaults, choice, flag, invalid, tls, value};
@@ -106,6 +107,18 @@ impl Ports {
             metrics.push(port(address, Origin::Pod, Dialect::Default));
         }
         Ok(Self { metrics, console: ConsolePort::read(config, defaults)?, registry: RegistryPort::read(config)? })
+    }
+
+    /// The addresses of the JMX exporter's ports.
+    pub(crate) fn of_jmx_exporter(&self) -> impl Iterator<Item = Binding> {
+        let ports = self.metrics.iter().filter(|port| port.is_jmx_exporter());
+        ports.filter_map(|port| Binding::of_jmx_exporter(&port.address.host, port.address.port))
+    }
+}
+
+impl MetricsPort {
+    pub(super) fn is_jmx_exporter(&self) -> bool {
+        matches!(self.dialect, Dialect::Rules(_))
     }
 }
 

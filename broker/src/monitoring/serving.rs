@@ -32,12 +32,17 @@ struct Port {
 
 /// Opens a port. A failure is an error for `metrics.listener` and in a pod; otherwise this logs it and returns `None`.
 pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watched>) -> Result<Option<Server>, String> {
+    let is_jmx_exporter = port.is_jmx_exporter();
     let MetricsPort { mut address, origin, dialect, detail } = port;
     let port = Arc::new(Port::new(Arc::clone(watched), dialect, detail, origin));
     // The write timeout is short, because a stalled scraper keeps the others waiting.
     let limits = Limits { write_time: Duration::from_secs(5), ..Limits::default() };
     let served = port_keys::tls(config, &address, "metrics.listener").and_then(|tls| {
-        let bound = Bound::new(&address.host, address.port, tls);
+        let bound = if is_jmx_exporter {
+            Bound::for_jmx_exporter(&address.host, address.port)
+        } else {
+            Bound::new(&address.host, address.port, tls)
+        };
         let bound = bound
             .or_else(|error| if origin == Origin::Default { Bound::new(&address.host, 0, None) } else { Err(error) });
         let served =

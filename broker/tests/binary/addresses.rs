@@ -1,11 +1,15 @@
-//! A start ends with the addresses for clients and for a browser.
+//! The addresses that a node binds, and those for clients and for a browser with which a start ends.
+//!
+//! `compat addresses` tests names with several addresses, which need a hosts file.
 
+use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 
-use milena_test_nodes::{Process, free_port};
+use milena_test_nodes::{Process, Voters, free_port, run};
 use tempfile::TempDir;
 
+use crate::client::Client;
 use crate::support;
 
 /// Starts a node in an empty directory. `overrides` has spaces between its entries.
@@ -73,4 +77,116 @@ fn a_dedicated_controller_logs_no_address_for_clients() {
     ));
     let messages = last_messages(node);
     assert!(!messages.iter().any(|it| it.contains("Bootstrap server") || it.contains("Console")), "{messages:#?}");
+}
+
+/// Whether a port accepts connections at 127.0.0.1 and at ::1.
+fn families(port: u16) -> [bool; 2] {
+    ["127.0.0.1", "::1"].map(|address| TcpStream::connect((address, port)).is_ok())
+}
+
+/// `0.0.0.0` refused IPv6 clients, `[::]` refused IPv4 clients, and an IPv4-mapped address stopped the start.
+#[test]
+fn a_wildcard_of_kafka_serves_both_families_and_check_names_them() {
+    let [ipv4, ipv6, mapped, shared, taken, controller, exporter, metrics] = [(); 8].map(|()| free_port());
+    let _other_program = TcpListener::bind(("::1", taken)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let properties = format!(
+        "node.id=1\nlog.dirs=data\nmetrics.listener=http://0.0.0.0:{metrics}\ninter.broker.listener.name=A\n\
+         listeners=A://0.0.0.0:{ipv4},B://[::]:{ipv6},C://[::ffff:127.0.0.1]:{mapped},D://0.0.0.0:{shared},\
+         E://[::]:{shared},F://0.0.0.0:{taken},CONTROLLER://0.0.0.0:{controller}\n\
+         controller.listener.names=CONTROLLER\nlistener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT,\
+         D:PLAINTEXT,E:PLAINTEXT,F:PLAINTEXT,CONTROLLER:PLAINTEXT\n"
+    );
+    fs::write(dir.path().join("file"), properties).unwrap();
+    fs::write(dir.path().join("rules.yml"), "lowercaseOutputName: true").unwrap();
+    let milena = || {
+        let mut command = support::milena();
+        command.current_dir(&dir).env("KAFKA_OPTS", format!("-javaagent:jmx_exporter.jar={exporter}:rules.yml"));
+        command
+    };
+    let mut node = Process::spawn("the node", milena().arg("file"));
+    node.until_ready();
+
+    for port in [ipv4, ipv6, shared, taken, controller, exporter] {
+        assert_eq!(families(port), [true, true], "{port}: {}", node.log());
+    }
+    assert_eq!([families(mapped), families(metrics)], [[true, false]; 2]);
+
+    let (log, checked) = (node.log(), run(milena().args(["check", "file"])).stdout);
+    assert!(log.contains(&format!("WARN Listening only on 0.0.0.0:{taken}, because [::]:{taken} cannot")), "{log}");
+    for (printed, warning) in [(log, "WARN "), (checked, "warning: ")] {
+        for line in [
+            format!("The listener A binds port {ipv4} on 0.0.0.0 and ::"),
+            format!("The listener CONTROLLER binds port {controller} on 0.0.0.0 and ::"),
+            format!("The JMX exporter binds port {exporter} on 0.0.0.0 and ::"),
+            format!("{warning}The listener E binds port {shared} on ::. Apache Kafka cannot"),
+        ] {
+            assert!(printed.contains(&line), "{line}: {printed}");
+        }
+        assert!(!printed.contains(&format!("{warning}The listener A")), "{printed}");
+    }
+}
+
+#[test]
+fn an_ipv4_host_in_an_acl_applies_on_a_wildcard_and_causes_a_warning() {
+    let port = free_port();
+    let mut nodes = support::lone_node(&format!(
+        "listeners=PLAINTEXT://0.0.0.0:{port}\nallow.everyone.if.no.acl.found=true\n\
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    ));
+    nodes.start(1);
+    let topic_is_listed = |host: &str| {
+        let listed = run(support::milena().args(["topics", "--list", "--bootstrap-server", &format!("{host}:{port}")]));
+        assert_eq!(listed.code, Some(0), "{}", listed.stderr);
+        listed.stdout.contains("secret")
+    };
+    Client::connect(("127.0.0.1", port)).create_topic("secret", 1, &[]);
+    let acls = format!(
+        "acls --bootstrap-server 127.0.0.1:{port} --add --topic secret --allow-principal User:* \
+         --deny-principal User:* --deny-host 127.0.0.1"
+    );
+    assert_eq!(run(support::milena().args(acls.split(' '))).code, Some(0));
+    assert!(!topic_is_listed("127.0.0.1"));
+
+    let warning = "cover only one IP family (1 in all), such as DENY ALL on TOPIC secret for User:* from 127.0.0.1.";
+    let checked = run(support::milena().arg("check").arg(nodes.properties_file(1))).stdout;
+    assert!(checked.contains(warning), "{checked}");
+    nodes.restart(1);
+    assert!(nodes.log(1).contains(warning), "{}", nodes.log(1));
+}
+
+/// An IPv6 address in brackets was taken for a name that cannot be resolved.
+#[test]
+fn a_connection_limit_applies_to_an_address_of_either_family() {
+    let port = free_port();
+    let (_dir, _node) =
+        start(&format!("listeners=PLAINTEXT://:{port} max.connections.per.ip.overrides=[::1]:1,127.0.0.1:1"));
+    for address in ["127.0.0.1", "::1"] {
+        let [mut first, mut second] = [(); 2].map(|()| Client::connect((address, port)));
+        first.greet();
+        first.is_greeted();
+        second.greet();
+        assert!(second.is_closed(), "{address}");
+    }
+}
+
+#[test]
+fn the_dry_run_warns_of_a_listener_that_kafka_cannot_bind() {
+    let mut nodes = support::nodes(1, Voters::Fixed, "");
+    let (port, controller) = (nodes.port(1), nodes.controller_address(1));
+    nodes.set(1, &format!("listeners=PLAINTEXT://[::1]:{port},CONTROLLER://{controller}"));
+    nodes.start(1);
+    nodes.stop(1);
+    let storage = |words: &[&str], options: &str| {
+        let mut command = support::milena();
+        command.arg("storage").args(words).arg("--config").arg(nodes.properties_file(1));
+        let ran = run(command.env("KAFKA_OPTS", options));
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+        ran.stdout
+    };
+    storage(&["release"], "");
+
+    let warning = format!("The listener PLAINTEXT binds port {port} on ::1. Apache Kafka cannot");
+    assert!(storage(&["adopt", "--dry-run"], "-Djava.net.preferIPv4Stack=true").contains(&warning));
+    assert!(!storage(&["adopt", "--dry-run"], "").contains("The listener"));
 }

@@ -1,5 +1,6 @@
 //! Access control entries (ACLs) and the filters that select them (KIP-140, KIP-290).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -137,6 +138,26 @@ impl Acl {
             _ => [name, WILDCARD].contains(&&*self.resource_name),
         }
     }
+}
+
+/// The ACLs whose host is in one IP family, and that no equal ACL repeats for the other family. DENYs come first.
+pub fn of_one_ip_family<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<&'a Acl> {
+    let mut by_rule: BTreeMap<Acl, Vec<&Acl>> = BTreeMap::new();
+    for acl in acls {
+        by_rule.entry(Acl { host: WILDCARD.into(), ..acl.clone() }).or_default().push(acl);
+    }
+
+    // A host name is in neither family, because it never matches.
+    let is_ipv4 = |acl: &&Acl| acl.host.chars().all(|it| it.is_ascii_digit() || "./".contains(it));
+    let is_ipv6 = |acl: &&Acl| acl.host.contains(':');
+    let mut found = Vec::new();
+    for same in by_rule.into_values() {
+        if same.iter().all(|acl| &*acl.host != WILDCARD) && same.iter().any(is_ipv4) != same.iter().any(is_ipv6) {
+            found.extend(same.into_iter().filter(|acl| is_ipv4(acl) || is_ipv6(acl)));
+        }
+    }
+    found.sort_by_key(|acl| acl.permission != Permission::Deny);
+    found
 }
 
 /// The request that describes all ACLs.

@@ -57,7 +57,7 @@ pub(crate) fn listen(config: &ControllerConfig) -> Result<(Vec<Entrance>, Option
     let (mut listeners, mut closed) = (Vec::new(), None);
     for address in &config.listeners {
         let hosts: Vec<&str> = address.hosts.iter().map(String::as_str).collect();
-        match Listener::bind(&hosts, address.port, options) {
+        match Listener::bind_for(address.purpose, &hosts, address.port, options) {
             Ok(bound) => listeners.extend(bound.into_iter().map(|socket| (socket, address.access.clone()))),
             Err(error) if config.is_listener_optional && config.is_alone() => closed = Some(error),
             Err(error) => return Err(error),

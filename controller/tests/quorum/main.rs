@@ -56,8 +56,7 @@ impl Nodes {
         // The brokers of these tests send no heartbeats.
         config.broker_session_timeout = Duration::from_hours(1);
         let port = self.voters[id as usize - 1].port;
-        config.listeners =
-            vec![ListenAddress { hosts: vec!["127.0.0.1".to_owned()], port, access: Default::default() }];
+        config.listeners = vec![ListenAddress::open("127.0.0.1", port)];
         config
     }
 

@@ -49,7 +49,7 @@ async fn start(id: i32, disk: &SimDisk) -> Controller {
     let mut config = ControllerConfig::new(id, Uuid::from_u128(100 + id as u128), None, "/data");
     config.voters = vec![VoterAddress { node_id: 1, host: HOST.to_owned(), port: PORT }];
     config.is_controller = id == 1;
-    config.listeners = vec![ListenAddress { hosts: vec![HOST.to_owned()], port: PORT, access: Default::default() }];
+    config.listeners = vec![ListenAddress::open(HOST, PORT)];
     config.listeners.retain(|_| id == 1);
     config.snapshot_bytes = 5_000;
     disk.create_dir_all(Path::new("/data")).unwrap();

@@ -1,14 +1,15 @@
 //! Binds a port, and accepts connections on a separate thread.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io, thread};
 
+use milena_net::hosts::Purpose;
+use milena_net::listener::{ListenerError, SocketOptions, listen};
 use milena_tls::Tls;
-use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
@@ -16,7 +17,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
 use crate::connection::{Connection, Handler, Limits};
 use crate::message::{Request, Response};
 
-const BACKLOG: i32 = 128;
+const OPTIONS: SocketOptions = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 128 };
 /// Pause after a failed `accept`, for example when no descriptor is left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The stack of the server's threads. Without optimisation, the deepest schema alone needs the default of 2 MiB.
@@ -71,19 +72,25 @@ impl Bound {
     /// # Errors
     /// Fails if the host has no address, the port is in use, or the keystore or truststore of `tls` cannot be used.
     pub fn new(host: &str, port: u16, tls: Option<Arc<Tls>>) -> io::Result<Self> {
+        Self::bind(Purpose::OwnPort, host, port, tls)
+    }
+
+    /// As [`Bound::new`], but `0.0.0.0` also serves IPv6, as in Java.
+    ///
+    /// # Errors
+    /// Fails if the host has no address, or the port is in use.
+    pub fn for_jmx_exporter(host: &str, port: u16) -> io::Result<Self> {
+        Self::bind(Purpose::JmxExporter, host, port, None)
+    }
+
+    fn bind(purpose: Purpose, host: &str, port: u16, tls: Option<Arc<Tls>>) -> io::Result<Self> {
         if let Some(tls) = &tls {
             tls.configs().map_err(io::Error::other)?;
         }
 
-        let listener = if host.is_empty() {
-            listen((Ipv6Addr::UNSPECIFIED, port).into()).or_else(|error| match error.kind() {
-                io::ErrorKind::AddrInUse => Err(error),
-                _ => listen((Ipv4Addr::UNSPECIFIED, port).into()),
-            })
-        } else {
-            listen((host, port).to_socket_addrs()?.min().ok_or(io::ErrorKind::AddrNotAvailable)?)
-        }?;
-        Ok(Self { address: listener.local_addr()?, listener, tls })
+        let cause = |(ListenerError::Resolve { source, .. } | ListenerError::Bind { source, .. })| source;
+        let (listener, address) = listen(purpose, &[host], port, OPTIONS).map_err(cause)?.swap_remove(0);
+        Ok(Self { listener, address, tls })
     }
 
     /// Returns the bound address. If port 0 was requested, it has the port that the kernel chose.
@@ -162,18 +169,6 @@ impl Drop for Server {
             _ = thread.join();
         }
     }
-}
-
-fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
-    }
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
 }
 
 async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, limits: Limits, handler: Rc<Handler>) {

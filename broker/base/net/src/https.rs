@@ -6,17 +6,35 @@ use std::sync::Arc;
 use milena_tls::Configs;
 use rustls::{ClientConnection, StreamOwned};
 use ureq::config::Config;
-use ureq::unversioned::resolver::DefaultResolver;
+use ureq::http::Uri;
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
     Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector,
     Transport, TransportAdapter,
 };
 use ureq::{Agent, Error};
 
+use crate::hosts;
+
 /// Without `configs` the agent refuses `https` addresses.
 pub fn agent(config: Config, configs: Option<Configs>) -> Agent {
     let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(Tls(configs));
-    Agent::with_parts(config, connector, DefaultResolver::default())
+    Agent::with_parts(config, connector, Hosts)
+}
+
+/// Gives ureq the addresses of a host in the order of every other connection.
+#[derive(Debug)]
+struct Hosts;
+
+impl Resolver for Hosts {
+    fn resolve(&self, uri: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        let found = DefaultResolver::default().resolve(uri, config, timeout)?;
+        let mut addresses = self.empty();
+        for address in hosts::to_try(found.iter().copied()) {
+            addresses.push(address);
+        }
+        Ok(addresses)
+    }
 }
 
 #[derive(Debug)]

@@ -2,14 +2,17 @@
 //!
 //! One idea each: [`listener`] accepts, [`frames`] cuts length-prefixed frames out of a byte stream, [`send`] writes an
 //! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes,
-//! `names` looks hosts up, `setup` limits the time to connect, `tls` encrypts, `token` renews tokens, [`activity`] tells when a connection is idle,
+//! [`hosts`] decides which addresses a host means, `names` looks hosts up, `attempts` tries their addresses,
+//! `setup` limits the time to connect, `tls` encrypts, `token` renews tokens, [`activity`] tells when a connection is idle,
 //! [`memory`] bounds the bytes under way by the rules of `budget`, [`kafka`] carries a client's requests. Nothing here decides what a frame means.
 
 pub mod activity;
 pub mod address;
+mod attempts;
 mod budget;
 mod connector;
 pub mod frames;
+pub mod hosts;
 pub mod https;
 pub mod identity_provider;
 pub mod kafka;
@@ -37,6 +40,7 @@ pub use connector::{Connector, SaslClient};
 pub use frames::{Frame, FrameError, FrameReader};
 pub use listener::{Accepted, Incoming, Listener, ListenerError};
 pub use memory::{Ended, Memory, Seat};
+pub use names::look_up;
 pub use peer::PeerStream;
 pub use reservation::Reservation;
 pub use send::Sender;

@@ -1,9 +1,9 @@
 //! Listening sockets: bind, accept, and the socket options Kafka sets.
 //!
-//! Source: `kafka.network.SocketServer` (Acceptor, Processor). A host of `""` means every interface, IPv4 and IPv6.
+//! Source: `kafka.network.SocketServer` (Acceptor, Processor). [`hosts`](crate::hosts) decides which addresses are bound.
 
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -11,6 +11,7 @@ use milena_tls::Tls;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::hosts::{Purpose, meaning};
 use crate::memory::{EndReceiver, Memory, Seat};
 use crate::socket::{Listening, Socket as Connected, simulated};
 use crate::tls::{self, Session};
@@ -188,33 +189,33 @@ impl Incoming {
 }
 
 impl Listener {
-    /// Binds every address that `hosts` mean: one dual-stack socket for `""`, else one for each resolved address.
-    ///
-    /// Must be called within a tokio runtime, whose reactor the sockets join.
+    /// As [`Listener::bind_for`], for a listener that has its port to itself.
     pub fn bind(hosts: &[&str], port: u16, options: SocketOptions) -> Result<Vec<Self>, ListenerError> {
-        let mut listeners: Vec<Self> = Vec::new();
-        for address in resolve(hosts, port)? {
-            let mut address = address;
-            // Port 0 lets the kernel choose once; the other addresses take the same.
-            if let Some(first) = listeners.first() {
-                address.set_port(first.address.port());
-            }
-            let any = address.ip().is_unspecified() && hosts.contains(&"");
-            match bind_address(address, !any, options) {
-                Ok(listener) => listeners.push(listener),
-                Err(ListenerError::Bind { source, .. }) if any && no_ipv6(&source) => {
-                    let any_v4 = SocketAddr::from(([0, 0, 0, 0], address.port()));
-                    listeners.push(bind_address(any_v4, false, options)?);
-                }
-                // localhost may mean ::1 on a machine that has no IPv6.
-                Err(ListenerError::Bind { source, .. }) if !listeners.is_empty() && no_ipv6(&source) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(listeners)
+        Self::bind_for(Purpose::Listener, hosts, port, options)
     }
 
-    /// The bound address, with the port the kernel chose if 0 was asked for.
+    /// Binds every address that `hosts` mean.
+    ///
+    /// Must be called within a tokio runtime, whose reactor the sockets join.
+    pub fn bind_for(
+        purpose: Purpose,
+        hosts: &[&str],
+        port: u16,
+        options: SocketOptions,
+    ) -> Result<Vec<Self>, ListenerError> {
+        if let Some(network) = simulated() {
+            // A simulated host has one address.
+            let address = resolve(purpose, hosts, port)?[0];
+            let socket = network.bind(address).map(Listening::Simulated).map_err(failed(address))?;
+            return Ok(vec![Self { address: socket.local_address().map_err(failed(address))?, socket }]);
+        }
+        let register = |(socket, address)| {
+            Ok(Self { socket: Listening::Machine(TcpListener::from_std(socket).map_err(failed(address))?), address })
+        };
+        listen(purpose, hosts, port, options)?.into_iter().map(register).collect()
+    }
+
+    /// The bound address, with the port the kernel chose if 0 was asked for. A wildcard may also serve the other IP family.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -235,24 +236,56 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
-/// All addresses of a host name, or the address that it is.
-pub fn addresses_of(host: &str) -> io::Result<Vec<IpAddr>> {
-    Ok((host, 0).to_socket_addrs()?.map(|address| address.ip().to_canonical()).collect())
+/// Opens at least one non-blocking socket for `hosts`, and returns each with its address. This needs no runtime.
+///
+/// The wildcards of both IP families share one socket, on which IPv4 peers have IPv4-mapped addresses.
+pub fn listen(
+    purpose: Purpose,
+    hosts: &[&str],
+    mut port: u16,
+    options: SocketOptions,
+) -> Result<Vec<(std::net::TcpListener, SocketAddr)>, ListenerError> {
+    let addresses = resolve(purpose, hosts, port)?;
+    if let [first, second] = addresses[..]
+        && first.ip().is_unspecified()
+        && second.ip().is_unspecified()
+    {
+        let error = match open(first, Families::Both, options) {
+            Ok(socket) => return Ok(vec![socket]),
+            Err(error) => error,
+        };
+        if hosts == [""] && error.kind() == io::ErrorKind::AddrInUse {
+            return Err(failed(first)(error));
+        }
+        // Another program may have the port in the family that the configuration does not name.
+        let socket = open(first, Families::Own, options).map_err(failed(first))?;
+        tracing::warn!(
+            target: "kafka.network.SocketServer",
+            "Listening only on {first}, because {second} cannot be bound: {error}"
+        );
+        return Ok(vec![socket]);
+    }
+
+    let mut sockets = Vec::new();
+    for mut address in addresses {
+        // Port 0 lets the kernel choose once; the other addresses take the same.
+        address.set_port(port);
+        let (socket, bound) = open(address, Families::Own, options).map_err(failed(address))?;
+        port = bound.port();
+        sockets.push((socket, bound));
+    }
+    Ok(sockets)
 }
 
-fn resolve(hosts: &[&str], port: u16) -> Result<Vec<SocketAddr>, ListenerError> {
-    let mut addresses = Vec::new();
-    for host in hosts {
-        if host.is_empty() {
-            addresses.push(SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), port));
-            continue;
-        }
-        let resolved = (*host, port).to_socket_addrs();
-        addresses.extend(resolved.map_err(|source| ListenerError::Resolve { host: (*host).to_owned(), source })?);
-    }
-    addresses.sort_unstable();
-    addresses.dedup();
-    Ok(addresses)
+/// Returns at least one address.
+fn resolve(purpose: Purpose, hosts: &[&str], port: u16) -> Result<Vec<SocketAddr>, ListenerError> {
+    let unresolved = |source| ListenerError::Resolve { host: hosts.join(","), source };
+    let addresses = meaning(hosts, port, purpose).map_err(unresolved)?.addresses;
+    if addresses.is_empty() { Err(unresolved(io::ErrorKind::AddrNotAvailable.into())) } else { Ok(addresses) }
+}
+
+fn failed(address: SocketAddr) -> impl FnOnce(io::Error) -> ListenerError {
+    move |source| ListenerError::Bind { address, source }
 }
 
 /// An IPv4 peer on a dual-stack socket is shown as the IPv4 address it has.
@@ -260,35 +293,38 @@ fn unmap(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-pub(crate) fn no_ipv6(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported)
-        || error.raw_os_error() == Some(rustix::io::Errno::AFNOSUPPORT.raw_os_error())
+/// The IP families that a socket serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Families {
+    /// The family of its address.
+    Own,
+    /// IPv4 and IPv6, on every interface.
+    Both,
 }
 
-fn bind_address(address: SocketAddr, v6_only: bool, options: SocketOptions) -> Result<Listener, ListenerError> {
-    let bind = || -> io::Result<Listening> {
-        if let Some(network) = simulated() {
-            return network.bind(address).map(Listening::Simulated);
-        }
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        if address.is_ipv6() {
-            socket.set_only_v6(v6_only)?;
-        }
-        socket.set_reuse_address(true)?;
-        // Accepted sockets inherit the buffer sizes, and a receive buffer must be set before the window is agreed on.
-        if options.receive_buffer_bytes > 0 {
-            socket.set_recv_buffer_size(options.receive_buffer_bytes as usize)?;
-        }
-        if options.send_buffer_bytes > 0 {
-            socket.set_send_buffer_size(options.send_buffer_bytes as usize)?;
-        }
-        socket.set_nonblocking(true)?;
-        socket.bind(&address.into())?;
-        socket.listen(options.backlog)?;
-        TcpListener::from_std(socket.into()).map(Listening::Machine)
-    };
-    let failed = |source| ListenerError::Bind { address, source };
-    let socket = bind().map_err(failed)?;
-    let address = socket.local_address().map_err(failed)?;
-    Ok(Listener { socket, address })
+fn open(
+    mut address: SocketAddr,
+    families: Families,
+    options: SocketOptions,
+) -> io::Result<(std::net::TcpListener, SocketAddr)> {
+    let bound = if families == Families::Both { (Ipv6Addr::UNSPECIFIED, address.port()).into() } else { address };
+    let socket = Socket::new(Domain::for_address(bound), Type::STREAM, Some(Protocol::TCP))?;
+    if bound.is_ipv6() {
+        socket.set_only_v6(families == Families::Own)?;
+    }
+    socket.set_reuse_address(true)?;
+    // Accepted sockets inherit the buffer sizes, and a receive buffer must be set before the window is agreed on.
+    if options.receive_buffer_bytes > 0 {
+        socket.set_recv_buffer_size(options.receive_buffer_bytes as usize)?;
+    }
+    if options.send_buffer_bytes > 0 {
+        socket.set_send_buffer_size(options.send_buffer_bytes as usize)?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&bound.into())?;
+    socket.listen(options.backlog)?;
+
+    let socket = std::net::TcpListener::from(socket);
+    address.set_port(socket.local_addr()?.port());
+    Ok((socket, address))
 }

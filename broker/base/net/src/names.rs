@@ -5,26 +5,28 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::hosts;
 use crate::socket::{Later, simulated};
 
 /// How long a connection waits for a look-up if addresses of the host are known.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// The addresses of a host, in the order in which they are tried.
-pub(crate) fn look_up(host: &str) -> Later<'static, Vec<IpAddr>> {
+pub fn look_up(host: &str) -> Later<'static, Vec<IpAddr>> {
     if let Some(network) = simulated() {
         return network.look_up(host);
     }
     let host = host.to_owned();
-    Box::pin(async move { Ok(tokio::net::lookup_host((host, 0)).await?.map(|address| address.ip()).collect()) })
+    Box::pin(async move { Ok(hosts::to_try(lookup_host((host, 0)).await?).iter().map(SocketAddr::ip).collect()) })
 }
 
 /// The look-ups of one node. Clones share them.

@@ -15,6 +15,7 @@ use milena_tls::Tls;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
+use crate::attempts::first_accepting;
 use crate::listener::Incoming;
 use crate::names::look_up;
 use crate::socket::Socket;
@@ -49,26 +50,19 @@ impl PeerStream {
     /// [`Connector`](crate::Connector) adds TLS and SASL.
     ///
     /// # Errors
-    /// What the resolver or the last address said; [`io::ErrorKind::TimedOut`] when the time is over.
+    /// What the resolver or the first address said; [`io::ErrorKind::TimedOut`] when the time is over.
     pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Self> {
-        Self::connect_to(look_up(host).await?, port, timeout, None).await
+        Self::connect_to((host, port), look_up(host).await?, timeout, None).await
     }
 
     pub(crate) async fn connect_to(
+        (host, port): (&str, u16),
         addresses: Vec<IpAddr>,
-        port: u16,
         timeout: Duration,
         receive_buffer_bytes: Option<u32>,
     ) -> io::Result<Self> {
-        let mut failure = io::ErrorKind::AddrNotAvailable.into();
-        for address in addresses {
-            match tokio::time::timeout(timeout, Socket::connect(address, port, receive_buffer_bytes)).await {
-                Ok(Ok(socket)) => return Ok(Self::new(socket)),
-                Ok(Err(error)) => failure = error,
-                Err(_) => failure = io::ErrorKind::TimedOut.into(),
-            }
-        }
-        Err(failure)
+        let connect = |address| Socket::connect(address, port, receive_buffer_bytes);
+        first_accepting((host, port), addresses, timeout, connect).await.map(Self::new)
     }
 
     fn new(socket: Socket) -> Self {

@@ -5,7 +5,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::listener::no_ipv6;
 use crate::platform::SHARES_BOUND_PORTS;
 
 /// A port that the system gives to no other socket that asks for a free one. It does not listen, so connections are refused.
@@ -46,6 +45,11 @@ impl Reservation {
             self.sockets.clear();
         }
     }
+}
+
+fn no_ipv6(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported)
+        || error.raw_os_error() == Some(rustix::io::Errno::AFNOSUPPORT.raw_os_error())
 }
 
 fn bind(address: IpAddr, port: u16) -> io::Result<Socket> {

@@ -49,7 +49,7 @@ impl ConnectionSetup {
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<PeerStream> {
         let addresses = self.names.addresses(host, look_up).await?;
         self.attempt((host.to_owned(), port), |time| {
-            PeerStream::connect_to(addresses, port, time, self.receive_buffer_bytes)
+            PeerStream::connect_to((host, port), addresses, time, self.receive_buffer_bytes)
         })
         .await
     }

@@ -1,11 +1,8 @@
-//! The JVM options that concern a node as a whole. `milena-tls` and `milena-sasl` read their own.
+//! The JVM options that concern a node as a whole. `milena-net`, `milena-tls` and `milena-sasl` read their own.
 
 use milena_jvm::JvmOptions;
 
 use super::ConfigError;
-
-/// With this option Java listens on IPv4 only, and a firewall may have no rules for IPv6.
-pub const ONLY_IPV4: &str = "java.net.preferIPv4Stack";
 
 const SECURITY_MANAGER: &str = "java.security.manager";
 

@@ -233,7 +233,7 @@ fn normalize(name: &str) -> String {
 }
 
 pub(super) fn is_wildcard(host: &str) -> bool {
-    host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
+    host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_unspecified())
 }
 
 /// `listener.security.protocol.map`; a controller listener means PLAINTEXT while nobody set the map and no listener

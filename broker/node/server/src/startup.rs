@@ -3,6 +3,7 @@
 //! Ports are bound first, so that a port in use leaves every directory untouched; connections are accepted last, when
 //! this broker leads what the metadata says.
 
+mod addresses;
 pub mod adoption;
 mod check;
 mod error;
@@ -19,8 +20,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use milena_config::jvm::ONLY_IPV4;
-use milena_config::{Bind, LiveConfig, ServerConfig, Voter, stored_listeners};
+use milena_config::{LiveConfig, ServerConfig, Voter, stored_listeners};
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
@@ -50,6 +50,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+pub use addresses::Binding;
+use addresses::{hosts, purpose};
 use adoption::join;
 pub use check::{check, check_security};
 pub use error::StartError;
@@ -119,6 +121,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         Some(meeting) => Some(meeting.attend(&mut config, &listeners, own_disk, found.cluster_id.clone()).await?),
         None => None,
     };
+    Binding::of_listeners(&config).iter().for_each(Binding::log);
     let mut of_quorum = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &*disk)?;
     let of_controller = security::of_controller(&mut of_quorum, &config, &sasl)?;
     of_quorum.has_lost_log = found.has_lost_metadata;
@@ -258,6 +261,7 @@ impl Opened {
         if let Some(warning) = stored_listeners::closed(&config, &image) {
             tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
         }
+        addresses::warn_of_acls(&config, &image);
         live.on_image(&image);
         kept_security::update(&*disk, &config, &image);
         // Not earlier: the metadata may name newer stores than the file.
@@ -394,23 +398,6 @@ async fn begin_duties(
     Ok(())
 }
 
-/// The names and addresses that a listener binds.
-fn hosts(bind: &Bind) -> Vec<String> {
-    match bind {
-        Bind::Wildcard => vec![String::new()],
-        Bind::Loopback => vec!["127.0.0.1".to_owned(), "::1".to_owned()],
-        Bind::Host(host) => vec![host.clone()],
-    }
-}
-
-/// As [`hosts`], under the options of the JVM.
-fn bound_hosts(config: &ServerConfig, bind: &Bind) -> Vec<String> {
-    match bind {
-        Bind::Wildcard if config.jvm.is_true(ONLY_IPV4) => vec!["0.0.0.0".to_owned()],
-        _ => hosts(bind),
-    }
-}
-
 fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
     let settings = &config.settings;
     let options = SocketOptions {
@@ -419,9 +406,8 @@ fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
         backlog: settings.socket_listen_backlog_size,
     };
     let bound = config.listeners.iter().map(|listener| {
-        let hosts = bound_hosts(config, &listener.bind);
-        let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
-        BoundListener::bind(&listener.name, &hosts, listener.port, options).map_err(StartError::from)
+        let (purpose, hosts) = (purpose(config, listener), hosts(&listener.bind));
+        BoundListener::bind(&listener.name, purpose, &hosts, listener.port, options).map_err(StartError::from)
     });
     bound.collect()
 }

@@ -6,7 +6,7 @@ use clap::Args;
 use milena_config::{Loaded, Sources, load};
 use milena_controller::adoption::Error;
 use milena_server::startup::{
-    self,
+    self, Binding,
     adoption::{self, Checks, GONE_NODES, Rehearsal},
 };
 use milena_storage::OsDisk;
@@ -46,6 +46,8 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
     run(arguments, async |Loaded { config, warnings, .. }| {
         let mut rehearsal =
             adoption::rehearse_adoption(config.clone(), milena_replica::env::system().clock.now()).await?;
+        let differing = Binding::of_listeners(&config).into_iter().filter(Binding::differs_from_kafka);
+        rehearsal.findings.warnings.extend(differing.map(|binding| binding.describe()));
         startup::check_security(config)?;
         rehearsal.findings.warnings.extend(warnings);
         show(&rehearsal, "Milena")

@@ -118,3 +118,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn finds_the_acls_that_cover_only_one_ip_family() {
+    let acl = |topic, permission, host: &str| Acl { permission, host: host.into(), ..alice_reads(topic) };
+    let acls = [
+        acl("allowed", Permission::Allow, "0:0:0:0:0:0:0:1"),
+        acl("both", Permission::Deny, "10.0.0.0/8"),
+        acl("both", Permission::Deny, "fd00::/8"),
+        acl("denied", Permission::Allow, "*"),
+        acl("denied", Permission::Deny, "10.0.0.1"),
+        acl("everyone", Permission::Allow, "*"),
+        acl("everyone", Permission::Allow, "10.0.0.1"),
+        acl("named", Permission::Deny, "localhost"),
+    ];
+    assert_eq!(milena_metadata::acl::of_one_ip_family(acls.iter()), [&acls[4], &acls[0]]);
+}

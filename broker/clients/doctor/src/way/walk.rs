@@ -9,8 +9,8 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, SaslHandshakeRequest, describe_configs_request::DescribeConfigsResource,
 };
 use milena_client::{Address, Client, Cluster, Error, Servers, Settings, To, check, text};
-use milena_net::{Connector, PeerStream};
-use tokio::{net::lookup_host, time::timeout};
+use milena_net::{Connector, PeerStream, look_up};
+use tokio::time::timeout;
 
 use crate::{errors::is_of_class, report::list};
 
@@ -68,9 +68,9 @@ impl fmt::Display for Stop {
 }
 
 pub(super) async fn walk(settings: &Settings, address: &Address) -> Walk {
-    let resolved = timeout(settings.request_timeout, lookup_host((&*address.host, address.port))).await;
+    let resolved = timeout(settings.request_timeout, look_up(&address.host)).await;
     let resolved = match resolved.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(resolved) => resolved.map(|it| it.ip()).collect(),
+        Ok(resolved) => resolved,
         Err(error) => {
             return Walk { address: address.clone(), resolved: Vec::new(), end: Err(Stop::Name(error.to_string())) };
         }

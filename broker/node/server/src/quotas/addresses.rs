@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use milena_metadata::image::ClientQuotasImage;
 use milena_metadata::quota::{EntityName, QuotaKind, QuotaValue};
-use milena_net::listener::addresses_of;
+use milena_net::hosts::addresses_of;
 use parking_lot::Mutex;
 
 /// Connections a second that addresses may open.

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use milena_config::BrokerSettings;
 use milena_metrics::activity::RefusalKind;
-use milena_net::listener::{addresses_of, is_out_of_descriptors};
+use milena_net::hosts::addresses_of;
+use milena_net::listener::is_out_of_descriptors;
 use milena_net::{Accepted, Activity, Ended, Memory};
 use milena_protocol::principal::Principal;
 use milena_replica::wake_chain;

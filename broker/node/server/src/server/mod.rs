@@ -17,6 +17,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use milena_net::Memory;
+use milena_net::hosts::Purpose;
 use milena_net::listener::{HandedOver, Incoming, Listener, ListenerError, SocketOptions};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
@@ -64,8 +65,14 @@ impl Entrance {
 
 impl BoundListener {
     /// Binds every address the hosts mean. A port of 0 lets the kernel choose one for all of them.
-    pub fn bind(name: &str, hosts: &[&str], port: u16, options: SocketOptions) -> Result<Self, ListenerError> {
-        let sockets = Listener::bind(hosts, port, options)?;
+    pub fn bind(
+        name: &str,
+        purpose: Purpose,
+        hosts: &[&str],
+        port: u16,
+        options: SocketOptions,
+    ) -> Result<Self, ListenerError> {
+        let sockets = Listener::bind_for(purpose, hosts, port, options)?;
         Ok(Self { name: name.into(), entrances: sockets.into_iter().map(Entrance::Socket).collect() })
     }
 

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_config::ServerConfig;
-use milena_controller::ControllerConfig;
+use milena_controller::{ControllerConfig, Recovery};
 use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
 use uuid::Uuid;
 
-use super::{StartError, adoption, log_dirs, meeting, security, warn_of_missing_brokers};
+use super::{StartError, addresses, adoption, log_dirs, meeting, security, warn_of_missing_brokers};
 use crate::kept_security;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
@@ -38,6 +38,13 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     }
     log_dirs::inspect(&mut config, &disk)?;
     meeting::check(&config, &disk);
+    if config.authorizer.is_some() {
+        // A new node has no metadata log yet.
+        let controller = ControllerConfig::new(config.node_id, Uuid::nil(), None, &config.metadata_log_dir);
+        if let Ok(log) = Recovery::open(controller, Arc::clone(&disk)) {
+            addresses::warn_of_acls(&config, log.image());
+        }
+    }
 
     // Without the metadata, only this broker and its own partitions are known.
     let has_topic =

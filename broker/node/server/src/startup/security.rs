@@ -14,7 +14,7 @@ use milena_storage::disk::Disk;
 use tokio::sync::mpsc;
 
 use super::registration::host_name;
-use super::{StartError, bound_hosts};
+use super::{StartError, hosts, purpose};
 use crate::kept_security;
 use crate::sasl::Sasl;
 use crate::server::BoundListener;
@@ -96,7 +96,7 @@ pub(super) fn of_controller(
     }
     let formatted = Arc::new(MetadataImage::from_records(&controller.bootstrap_records, 0, 0));
     let mut entrances = Vec::new();
-    for Listener { name, protocol, bind, port, .. } in &config.controller_listeners {
+    for listener @ Listener { name, protocol, bind, port, .. } in &config.controller_listeners {
         let (clients, arriving) = mpsc::channel(WAITING_CLIENTS_MAX);
         let access = Access {
             tls: config.tls.get(name).map(|it| (Arc::clone(&it.tls), Arc::clone(&it.rules))),
@@ -113,7 +113,8 @@ pub(super) fn of_controller(
                  or ssl.client.auth=required on this listener"
             );
         }
-        controller.listeners.push(ListenAddress { hosts: bound_hosts(config, bind), port: *port, access });
+        let hosts = hosts(bind).into_iter().map(str::to_owned).collect();
+        controller.listeners.push(ListenAddress { hosts, port: *port, purpose: purpose(config, listener), access });
         entrances.push(BoundListener::of_controller(name, arriving));
     }
     Ok(entrances)

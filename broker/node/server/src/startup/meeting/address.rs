@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use milena_config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
 use milena_config::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, ServerConfig};
-use milena_net::listener::{Listener as Socket, ListenerError, SocketOptions, addresses_of};
+use milena_net::hosts::addresses_of;
+use milena_net::listener::{Listener as Socket, ListenerError, SocketOptions};
 use milena_net::route::source_address;
 use milena_zookeeper::Address;
 
@@ -24,7 +25,7 @@ const PORTS: RangeInclusive<u16> = 61_000..=65_535;
 const BIND_ATTEMPTS: usize = 100;
 const KRAFT_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// This machine's address on the way to `host`. IPv4 comes first: a listener on `0.0.0.0` has no other.
+/// This machine's address on the way to `host`. IPv4 comes first, because a listener may serve no IPv6.
 pub(super) fn own_ip_towards(host: &str) -> io::Result<IpAddr> {
     let sources = addresses_of(host)?.into_iter().filter_map(|ip| source_address(ip).ok());
     sources.min_by_key(IpAddr::is_ipv6).ok_or_else(|| io::Error::other(format!("there is no route to {host}")))
@@ -73,7 +74,7 @@ pub(super) fn lines_to_add(config: &ServerConfig) -> String {
     // Brokers on one host differ in their ports, and so must their controllers.
     let port = listener.port.checked_add(10_000).unwrap_or(9093);
     let listeners = config.static_config.get("listeners").map_or("PLAINTEXT://:9092", |listeners| listeners.trim());
-    let bound = Address { host: hosts(&listener.bind).swap_remove(0), port };
+    let bound = Address { host: hosts(&listener.bind)[0].to_owned(), port };
     let lines = format!(
         r#""controller.quorum.voters={}@{},<id@host:port of each other node>" and "listeners={listeners},CONTROLLER://{bound}""#,
         config.node_id,
@@ -107,7 +108,7 @@ pub(super) fn changed_security(config: &ServerConfig, note: &Note) -> Option<Str
     }
 
     let listeners = config.static_config.get("listeners").map_or("PLAINTEXT://:9092", |listeners| listeners.trim());
-    let bound = Address { host: hosts(&inter_broker_listener(config).bind).swap_remove(0), port };
+    let bound = Address { host: hosts(&inter_broker_listener(config).bind)[0].to_owned(), port };
     let protocols: Vec<String> = config.listeners.iter().map(|it| format!("{}:{}", it.name, it.protocol)).collect();
     let mut lines = vec![
         format!("listeners={listeners},CONTROLLER://{bound}"),
@@ -146,7 +147,7 @@ pub(in crate::startup) fn lines_for_kafka<'a>(
         Advertised::Endpoint(Endpoint { host, port }) => Address { host: host.clone(), port: *port },
         Advertised::AsReached => Address { host: host_name(), port: listener.port },
     };
-    let bound = |listener: &Listener| Address { host: hosts(&listener.bind).swap_remove(0), port: listener.port };
+    let bound = |listener: &Listener| Address { host: hosts(&listener.bind)[0].to_owned(), port: listener.port };
     let mut servers: Vec<String> =
         voters.map(|it| Address { host: it.host.clone(), port: it.port }.to_string()).collect();
     if servers.is_empty() {
@@ -200,7 +201,6 @@ fn add_twin(config: &mut ServerConfig) {
 /// Binds the port of the last start, or else a random one.
 fn reserve_port(bind: &Bind, kept: Option<u16>) -> Result<Vec<Socket>, ListenerError> {
     let hosts = hosts(bind);
-    let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
     let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 50 };
     let bind = |port: Option<u16>| Socket::bind(&hosts, port.unwrap_or_else(|| rand::random_range(PORTS)), options);
     (1..BIND_ATTEMPTS).fold(bind(kept), |bound, _| bound.or_else(|_| bind(None)))
