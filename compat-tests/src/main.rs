@@ -1,6 +1,7 @@
 //! Compatibility tests: each scenario runs against Milena and against the real Apache Kafka, and what the two
 //! answer must be equal, except for what `compat-tests/deviations` names with its reason.
 
+mod addresses;
 mod applications;
 mod as_one_node;
 mod bench;
@@ -133,6 +134,12 @@ enum Task {
     },
     /// Send the same random requests to Milena and to a live Apache Kafka, and compare the answers.
     Differential(differential::Options),
+    /// Compare the addresses that Milena and a live Apache Kafka bind and connect to, for each spelling of a host.
+    Addresses {
+        /// The JVM option of the case that this process runs, in namespaces of its own.
+        #[arg(long, hide = true)]
+        apart: Option<String>,
+    },
     /// Kill the broker under load, again and again; nothing acknowledged may be lost.
     Crash(crash::Options),
     /// Kill the broker while groups consume and transactions are open; every promise to them must be kept.
@@ -332,6 +339,7 @@ fn run(task: Task) -> Outcome<bool> {
             Ok(runner::run(&plan, &tools, &scenarios, &reference))
         }
         Task::Differential(options) => differential::run(&options, &tools),
+        Task::Addresses { apart } => addresses::run(&tools, apart.as_deref()),
         Task::Crash(options) => Ok(crash::run(&options.plan(), &tools)),
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),

@@ -21,12 +21,13 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "clients",
         when: When::Long,
-        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf],
+        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, Clients, Telegraf, Root],
         input: TestBuild,
         minutes: 10,
         steps: &[
             Run(&["compat run"]),
             Run(&["compat run --three-nodes", "compat differential --seed SEED --requests 6000"]),
+            Run(&["compat addresses"]),
         ],
     },
     Part {
