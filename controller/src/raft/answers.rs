@@ -136,7 +136,9 @@ impl Answering for Answers {
             Request::PreVote { vote, last } => {
                 // A leader that stands for election has restarted, and needs its lease no more. Without this, a quorum that
                 // restarts as a whole would wait for that lease.
-                if let Some(leader) = leader_before(node, vote).filter(|leader| leader.node == vote.node) {
+                // A late request from before its victory proves nothing, and names no entry of its own term.
+                let has_led = |leader: &Vote| last.is_some_and(|last| last.term == leader.term);
+                if let Some(leader) = leader_before(node, vote).filter(|it| it.node == vote.node && has_led(it)) {
                     let ending = TransferLeaderRequest::new(to_raft_vote(leader), leader.node, None);
                     // If Raft has stopped, the next call fails, too.
                     let _ = node.raft.handle_transfer_leader(ending).await;

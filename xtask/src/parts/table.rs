@@ -65,6 +65,7 @@ pub(crate) const PARTS: &[Part] = &[
                 "compat streams-failover",
                 "simulate-nodes --seeds 5",
                 "simulate-nodes --seeds 36 --only outage-table",
+                "simulate-nodes --seeds 4 --only late-pre-votes",
             ]),
             // Not beside the clusters: their copies of the mounts would keep a disk that has lost its power.
             Run(&[

@@ -16,6 +16,7 @@ mod history;
 mod host;
 mod kafka;
 mod large;
+mod late_pre_votes;
 mod mirror;
 mod network;
 mod node;

@@ -14,8 +14,9 @@ use crate::produce::PARTITIONS;
 use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
-    administrator, aim, checks, configs, consume, faults, kafka, large, offsets, operator, outage_sweep, outage_table,
-    past, plain, process, produce, proxy, recreation, share, spanning, store, tiering, topics, transactions,
+    administrator, aim, checks, configs, consume, faults, kafka, large, late_pre_votes, offsets, operator,
+    outage_sweep, outage_table, past, plain, process, produce, proxy, recreation, share, spanning, store, tiering,
+    topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -60,6 +61,8 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
         Host::start(CLIENTS, outage_table::run(Arc::clone(&cluster), seed))
     } else if cluster.world.has(Kind::OutageSweep) {
         Host::start(CLIENTS, outage_sweep::run(Arc::clone(&cluster), seed))
+    } else if cluster.world.has(Kind::LatePreVotes) {
+        Host::start(CLIENTS, late_pre_votes::run(Arc::clone(&cluster)))
     } else {
         Host::start(CLIENTS, outside(Arc::clone(&cluster)))
     };

@@ -30,7 +30,7 @@ const BROUGHT: [(Kind, Kind); 6] = [
 ];
 
 /// A joined broker lacks these features, or gives Kafka's weaker guarantees after these faults.
-const NOT_WHILE_JOINED: [Kind; 11] = [
+const NOT_WHILE_JOINED: [Kind; 12] = [
     Kind::UnsyncedPowerCuts,
     Kind::Voters,
     Kind::OldLogs,
@@ -42,6 +42,7 @@ const NOT_WHILE_JOINED: [Kind; 11] = [
     Kind::Damage,
     Kind::OutageTable,
     Kind::OutageSweep,
+    Kind::LatePreVotes,
 ];
 
 /// A kind of trouble.
@@ -140,6 +141,8 @@ pub(crate) enum Kind {
     OutageTable,
     /// Instead of all other faults: one outage that leaves the replicas in all combinations of states. No seed draws it.
     OutageSweep,
+    /// Instead of all other faults: a candidate's pre-votes arrive after its victory. No seed draws it.
+    LatePreVotes,
     /// With `--joined`: brokers take each other for Kafkas, and replicate by Kafka's rules.
     KafkaSessions,
     /// With `--joined`: Kafka has older request versions and no eligible leader replicas, as 3.9.
@@ -305,7 +308,7 @@ impl World {
         let mut of_work = SmallRng::seed_from_u64(seed ^ (1 << 63));
         let is_drawn = |kind: &Kind| match kind {
             // These take no random number, so the rest of a world is the same with and without them.
-            Kind::OutageTable | Kind::OutageSweep => false,
+            Kind::OutageTable | Kind::OutageSweep | Kind::LatePreVotes => false,
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
             Kind::SmallFetches => seed % 7 >= 4,
@@ -333,7 +336,7 @@ impl World {
         kinds.retain(|kind| !(choice.without.contains(kind) || has_restores && *kind == Kind::UnsyncedPowerCuts));
         kinds.retain(|kind| !(choice.joined && NOT_WHILE_JOINED.contains(kind)));
 
-        let is_table = kinds.contains(&Kind::OutageTable) || kinds.contains(&Kind::OutageSweep);
+        let is_table = [Kind::OutageTable, Kind::OutageSweep, Kind::LatePreVotes].iter().any(|it| kinds.contains(it));
         let (nodes, brokers, voters) = match random.random_range(0..8) {
             _ if kinds.contains(&Kind::OutageSweep) => (4, 3, 1),
             _ if is_table => (3, 3, 3),
@@ -353,6 +356,10 @@ impl World {
         // Drawn in any case: leaving one kind out changes nothing else.
         let mut time = |kind, milliseconds_max: u64| {
             let time = Duration::from_millis(random.random_range(milliseconds_max / 5..=milliseconds_max));
+            // Only a slow election leaves a candidate the time for another pre-vote.
+            if kinds.contains(&Kind::LatePreVotes) && matches!(kind, Kind::SlowNetwork | Kind::SlowSyncs) {
+                return Some(Duration::from_millis(milliseconds_max));
+            }
             kinds.contains(&kind).then_some(time)
         };
         let uneven = time(Kind::UnevenNetwork, ROUND_TRIP_MS_MAX / 2);

@@ -23,7 +23,7 @@ pub(crate) use self::controller::on_start;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::files::CONTROLLER_PORT;
 use crate::world::Kind;
-use crate::{host, kafka, proxy};
+use crate::{host, kafka, late_pre_votes, proxy};
 
 /// The metadata that nodes have shown, by site and offset.
 static IMAGES: Mutex<BTreeMap<(i32, i64), Arc<MetadataImage>>> = Mutex::new(BTreeMap::new());
@@ -120,7 +120,8 @@ impl Tap {
                 Protocol::Broker(_) => frame.clone().try_get_i16().ok(),
                 Protocol::Controller(_) => controller::split_operation(&frame).map(|(api_key, _)| api_key),
             };
-            if let Some(time) = api_key.filter(|_| self.may_be_late).and_then(proxy::delay) {
+            let late = api_key.filter(|_| self.may_be_late).and_then(proxy::delay);
+            if let Some(time) = late.or_else(|| late_pre_votes::delay(&frame)) {
                 delay = Delay { time, breaks_connection: true };
             }
 
