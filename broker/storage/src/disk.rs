@@ -16,7 +16,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
@@ -182,6 +182,26 @@ pub trait DiskFile: FileSource {
 
 /// A held lock of a directory.
 pub trait DiskLock: Send + Sync + Debug {}
+
+/// Sets a file's time if the file system allows it. Only the owner may, and on many SMB mounts all files belong to root.
+pub(crate) fn try_set_modified(file: &dyn DiskFile, modified: Timestamp) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    static WARNING: Once = Once::new();
+
+    match file.set_modified(modified) {
+        Err(error) if matches!(error.kind(), PermissionDenied | Unsupported | InvalidInput) => {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    target: "kafka.log.LogManager",
+                    "Cannot set the modification time of a rewritten segment: {error}. The volume may belong to \
+                     another user. Records without timestamps may be kept longer than their retention time"
+                );
+            });
+            Ok(())
+        }
+        other => other,
+    }
+}
 
 fn temporary(path: &Path) -> PathBuf {
     let mut temporary = path.to_owned();

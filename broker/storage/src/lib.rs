@@ -25,6 +25,7 @@ mod partition_dir;
 pub mod producer_state;
 mod recovery;
 pub mod removal;
+mod renaming;
 pub mod repair;
 mod replay;
 pub mod retention;

@@ -8,6 +8,7 @@
 //! replication-offset-checkpoint       cleaner-offset-checkpoint
 //! <topic>-<partition>/                see `log`
 //! <topic>-<partition>.<id>-future/    see `log::future_log`
+//! <id>.renaming/                      see `renaming`
 //! *-stray/  *.aside.log               see `aside`
 //! ```
 //!
@@ -38,6 +39,7 @@ use crate::log::Log;
 use crate::log_config::LogConfig;
 use crate::open_log::{OpenLog, RecoveryReport};
 use crate::partition_dir::{self, unique_dir_name};
+use crate::renaming::rename_dir;
 use crate::scrub::ClosedLog;
 use crate::view::LogReader;
 
@@ -329,7 +331,7 @@ impl LogDir {
         unique: Uuid,
     ) -> Result<PathBuf, DiskError> {
         let to = self.path.join(unique_dir_name(topic_partition, unique, "stray"));
-        self.disk.rename(from, &to).map_err(DiskError::new("rename", from))?;
+        rename_dir(&*self.disk, from, &to)?;
         self.disk.sync_dir(&self.path).map_err(DiskError::new("sync", &self.path))?;
         Ok(to)
     }

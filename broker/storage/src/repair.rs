@@ -21,7 +21,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset, ProducerId};
 
 use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
-use crate::disk::{DirEntry, Disk, DiskFile, Open, PIECE_BYTES};
+use crate::disk::{DirEntry, Disk, DiskFile, Open, PIECE_BYTES, try_set_modified};
 use crate::error::{CorruptFile, DiskError, StorageError};
 use crate::leader_epochs::LeaderEpochs;
 use crate::replay::end_txn_of;
@@ -223,7 +223,7 @@ impl Repair {
         }
         append_range(&*old, position..segment.len, &*new)?;
         // Retention takes the age of a segment without timestamps from its file.
-        new.set_modified(disk.metadata(&path(LOG))?.modified)?;
+        try_set_modified(&*new, disk.metadata(&path(LOG))?.modified)?;
         new.sync_data()?;
         removed.sync_data()?;
 

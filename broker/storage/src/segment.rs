@@ -24,12 +24,13 @@ use parking_lot::{Mutex, ReentrantMutex, RwLock};
 
 use crate::copies::Copies;
 use crate::descriptors::{BoundedDisk, Slot};
-use crate::disk::{Disk, DiskFile, Open, may_wait};
+use crate::disk::{Disk, DiskFile, Open, may_wait, try_set_modified};
 use crate::error::{DiskError, ReadError};
 use crate::log_config::LogConfig;
 use crate::log_file::{LogFile, Verified};
 use crate::offset_index::{self, OffsetIndexEntry};
 use crate::removal::{self, Reason};
+use crate::renaming;
 use crate::scan::{HeaderScan, ScanError, headers};
 use crate::time_index::{self, TimeIndexEntry};
 use crate::transaction_index;
@@ -108,7 +109,7 @@ impl Place {
     pub(crate) fn rename_dir(&self, to: &Path) -> Result<(), DiskError> {
         let _renaming = self.renaming.lock();
         let dir = Arc::clone(&self.dir.read());
-        self.disk().rename(&dir, to).map_err(DiskError::new("rename", &dir))?;
+        renaming::rename_dir(self.disk(), &dir, to)?;
         *self.dir.write() = Arc::from(to);
         Ok(())
     }
@@ -289,6 +290,7 @@ impl Segment {
             written += piece.len() as u64;
         }
         let mut state = self.state.lock();
+        self.log.set_unsynced(true);
         for header in headers(bytes) {
             state.note(self.base_offset, &header, index_interval_bytes);
         }
@@ -369,7 +371,7 @@ impl Segment {
 
     /// Let the .log be as old as what it replaces: retention goes by that where records have no timestamps.
     pub(crate) fn set_last_modified(&self, modified: Timestamp) -> Result<(), DiskError> {
-        self.log_file()?.set_modified(modified).map_err(|error| DiskError::new("date", &self.path(LOG))(error))
+        try_set_modified(&*self.log_file()?, modified).map_err(|error| DiskError::new("date", &self.path(LOG))(error))
     }
 
     /// When the .log file was last changed.

@@ -428,3 +428,14 @@ fn an_lz4_frame_with_a_wrong_content_checksum_is_compacted() {
     roll_and_clean(&mut log, &disk, NOW);
     check(&log, &[(1, "b", Some("1")), (2, "a", Some("2"))]);
 }
+
+/// On an SMB mount whose files belong to root, the first compaction failed the log dir.
+#[test]
+fn a_compaction_needs_no_permission_to_set_times() {
+    let disk = SimDisk::new(1);
+    disk.give_to_another_user();
+    let mut log = opener(&disk).open();
+    append_batch(&mut log, keyed(&[("a", Some("1")), ("a", Some("2"))])).unwrap();
+    roll_and_clean(&mut log, &disk, NOW);
+    check(&log, &[(1, "a", Some("2"))]);
+}

@@ -5,5 +5,6 @@
 mod console;
 mod doctor;
 mod metrics;
+mod overlay;
 mod rebalance;
 mod small_disk;

@@ -11,8 +11,13 @@ pub(crate) struct SmallDisk(pub(crate) PathBuf);
 
 impl SmallDisk {
     pub(crate) fn mount(path: PathBuf) -> Self {
+        Self::mount_as(path, "tmpfs", "size=64m")
+    }
+
+    /// Mounts another file system instead.
+    pub(crate) fn mount_as(path: PathBuf, kind: &str, options: &str) -> Self {
         fs::create_dir(&path).expect("the directory is made");
-        let ran = run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(&path));
+        let ran = run(Command::new("mount").args(["-t", kind, "-o", options, kind]).arg(&path));
         assert_eq!(ran.code, Some(0), "this test needs root: {ran:?}");
         Self(path)
     }

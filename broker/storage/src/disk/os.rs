@@ -31,7 +31,7 @@ impl Disk for OsDisk {
                 OpenOptions::new().read(true).write(true).create(how == Open::Create).open(path)
             }
         };
-        Ok(Arc::new(OsFile(file?, how)))
+        Ok(Arc::new(OsFile(file.map_err(|error| explain_full(error, path))?, how)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -43,7 +43,7 @@ impl Disk for OsDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        fs::create_dir_all(path).map_err(|error| explain_full(error, path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -95,6 +95,19 @@ impl Disk for OsDisk {
             usable_bytes: space.f_bavail.saturating_mul(space.f_frsize),
         })
     }
+}
+
+/// Says so if `path` could not be created because the volume has no inodes left. `df -h` does not show that.
+fn explain_full(error: io::Error, path: &Path) -> io::Error {
+    // A file system without a limit reports no inodes at all.
+    let lacks_inodes = || {
+        let volume = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
+        volume.is_some_and(|volume| volume.f_files > 0 && volume.f_favail == 0)
+    };
+    if error.kind() == io::ErrorKind::StorageFull && lacks_inodes() {
+        return io::Error::new(error.kind(), format!("{error}: the volume has no free inodes (see df -i)"));
+    }
+    error
 }
 
 #[derive(Debug)]

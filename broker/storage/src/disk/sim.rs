@@ -71,6 +71,10 @@ struct State {
     bytes_read: u64,
     /// The next opening of this file finds no descriptor.
     lacks_descriptor: Option<PathBuf>,
+    /// The directories that cannot be renamed.
+    lower_layer: Vec<usize>,
+    /// Whether the files belong to another user.
+    is_foreign: bool,
     /// Maximum bytes of all files together.
     capacity: Option<usize>,
     stopped: bool,
@@ -103,6 +107,8 @@ impl SimDisk {
             failing_read: None,
             bytes_read: 0,
             lacks_descriptor: None,
+            lower_layer: Vec::new(),
+            is_foreign: false,
             capacity: None,
             stopped: false,
             random: SmallRng::seed_from_u64(seed),
@@ -113,6 +119,21 @@ impl SimDisk {
     /// The next opening of this file fails with EMFILE.
     pub fn lack_descriptor_for(&self, path: &Path) {
         self.state.lock().lacks_descriptor = Some(path.to_owned());
+    }
+
+    /// Renaming this directory fails with EXDEV, as on overlayfs.
+    ///
+    /// # Panics
+    /// If the directory does not exist.
+    pub fn put_in_lower_layer(&self, dir: &Path) {
+        let mut state = self.state.lock();
+        let index = state.find(dir).expect("the directory exists");
+        state.lower_layer.push(index);
+    }
+
+    /// Setting a file's time fails with EPERM, as on a mount of another user.
+    pub fn give_to_another_user(&self) {
+        self.state.lock().is_foreign = true;
     }
 
     /// A disk of its own with the same content, faults and random state.
@@ -407,6 +428,9 @@ impl Disk for SimDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
         let index = state.find(from)?;
+        if state.lower_layer.contains(&index) {
+            return Err(io::ErrorKind::CrossesDevices.into());
+        }
         let ((from_dir, from_name), (to_dir, to_name)) = (state.parent(from)?, state.parent(to)?);
         state.change_whole()?;
         state.dir_mut(from_dir)?.remove(&from_name);

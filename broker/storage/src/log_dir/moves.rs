@@ -18,6 +18,7 @@ use crate::descriptors::BoundedDisk;
 use crate::error::DiskError;
 use crate::log::{FutureLog, UNFINISHED_MOVE};
 use crate::partition_dir::{parse_dir_name, unique_dir_name};
+use crate::renaming::{rename_dir, undo_interrupted};
 
 impl LogDir {
     /// Begin to move a partition to this log dir. `unique` is that of the copy that a stop interrupted, or a new one.
@@ -70,8 +71,7 @@ impl LogDir {
     }
 
     fn rename(&self, partition: &PartitionDir, name: &str) -> Result<(), DiskError> {
-        let renamed = self.disk.rename(&partition.path, &self.path.join(name));
-        renamed.map_err(DiskError::new("rename", &partition.path))?;
+        rename_dir(&*self.disk, &partition.path, &self.path.join(name))?;
         self.disk.sync_dir(&self.path).map_err(DiskError::new("sync", &self.path))
     }
 }
@@ -83,6 +83,7 @@ impl LogDir {
 pub fn finish_moves(dirs: &[LogDir]) -> Result<(), DiskError> {
     let mut found = Vec::new();
     for dir in dirs {
+        undo_interrupted(&*dir.disk, &dir.path)?;
         found.extend(dir.partitions()?.into_iter().map(|partition| (dir, partition)));
     }
 

@@ -55,6 +55,7 @@ impl Segment {
         let (version, is_changed) = {
             let mut state = self.state.lock();
             state.written_back = size.min(state.size);
+            self.log.set_unsynced(state.size > size);
             let version = state.transaction_index_version;
             (version, state.has_transaction_index && (sealed || version != state.transaction_index_synced))
         };

@@ -104,7 +104,7 @@ impl DiskFile for SimFile {
 
     /// Its files have no times.
     fn set_modified(&self, _modified: Timestamp) -> io::Result<()> {
-        Ok(())
+        if self.disk.state.lock().is_foreign { Err(io::ErrorKind::PermissionDenied.into()) } else { Ok(()) }
     }
 
     fn read_at_most(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
