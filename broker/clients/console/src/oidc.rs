@@ -44,7 +44,7 @@ pub struct Oidc {
 /// Why a sign-in or a refresh has failed. The reason has no token and no secret.
 pub(crate) struct Failure {
     pub(crate) reason: String,
-    /// Whether the provider has not answered.
+    /// Whether the provider has neither delivered nor refused, so that a retry may succeed.
     pub(crate) is_outage: bool,
 }
 
@@ -135,7 +135,7 @@ impl Oidc {
             ("redirect_uri", &format!("{link}{CALLBACK}")),
             ("code_verifier", &derived("verifier", secret)),
         ];
-        let tokens = provider.tokens(&form, Some(&derived("nonce", secret))).await?;
+        let tokens = provider.tokens(&provider.ask(&form).await?, Some(&derived("nonce", secret))).await?;
         Ok(Grant::begin(provider, tokens))
     }
 }

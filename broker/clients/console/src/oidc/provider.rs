@@ -29,7 +29,20 @@ pub(super) struct Provider {
     wants_posted_secret: bool,
 }
 
-/// One answer of the token endpoint.
+/// One response of the token endpoint, not checked yet.
+pub(super) struct Response {
+    json: Value,
+    /// The provider's keys from before the request.
+    keys: Value,
+}
+
+impl Response {
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        self.json[name].as_str().map(str::to_owned)
+    }
+}
+
+/// The tokens of a checked response.
 pub(super) struct Tokens {
     /// The token for the brokers.
     pub(super) bearer: String,
@@ -37,6 +50,8 @@ pub(super) struct Tokens {
     pub(super) user: String,
     pub(super) expiry_ms: i64,
     pub(super) id: Option<String>,
+    /// The claim `sub` of the ID token.
+    pub(super) subject: Option<String>,
     pub(super) refresh: Option<String>,
 }
 
@@ -70,27 +85,45 @@ impl Provider {
         })
     }
 
-    /// Asks for tokens, and checks the ID token. Only a refresh has no `nonce`, and may come without an ID token.
-    pub(super) async fn tokens(&self, form: &[(&str, &str)], nonce: Option<&str>) -> Result<Tokens, Failure> {
-        // The keys come first: a refresh token may be good for one request, whose answer must then not be lost.
-        let keys = read(&self.keys, self.oidc.service.send("GET", &self.keys, None, REQUEST_TIME).await)?;
-        let answer = self.post(&self.token, form).await?;
-        let text = |name: &str| answer[name].as_str().map(str::to_owned);
+    /// Asks for tokens.
+    pub(super) async fn ask(&self, form: &[(&str, &str)]) -> Result<Response, Failure> {
+        // The keys come first: a code or a refresh token may be good for one request, whose answer must then not be lost.
+        let keys = self.fetch_keys().await?;
+        Ok(Response { json: self.post(&self.token, form).await?, keys })
+    }
 
-        let (Oidc { issuer, client_id, user_claim, sends_id_token, .. }, id) = (&self.oidc, text("id_token"));
+    /// Checks the tokens of a response. Only a refresh has no `nonce`, and may come without an ID token.
+    pub(super) async fn tokens(&self, response: &Response, nonce: Option<&str>) -> Result<Tokens, Failure> {
+        let Oidc { issuer, client_id, user_claim, sends_id_token, .. } = &self.oidc;
+        let (id, mut subject) = (response.text("id_token"), None);
         if id.is_some() || nonce.is_some() {
             let expected = Expected { issuer, client_id, nonce };
-            let checked = expected.check(id.as_deref().unwrap_or_default(), keys.to_string().as_bytes(), now_ms());
-            checked.map_err(|reason| Failure::refused(format!("the ID token is not accepted: {reason}")))?;
+            let check =
+                |keys: &Value| expected.check(id.as_deref().unwrap_or_default(), keys.to_string().as_bytes(), now_ms());
+            let checked = match check(&response.keys) {
+                // The provider may have rotated its keys since.
+                Err(_) => check(&self.fetch_keys().await?),
+                accepted => accepted,
+            };
+            subject =
+                Some(checked.map_err(|reason| Failure::refused(format!("the ID token is not accepted: {reason}")))?);
+        } else if *sends_id_token {
+            // OpenID Connect Core 12.2 allows this. The present token stays valid.
+            return Err(Failure { reason: "the provider has sent no new ID token".to_owned(), is_outage: true });
         }
-        let bearer = if *sends_id_token { id.clone() } else { text("access_token") }.unwrap_or_default();
+
+        let bearer = if *sends_id_token { id.clone() } else { response.text("access_token") }.unwrap_or_default();
         let (user, expiry_ms) = user_and_expiry(&bearer, user_claim, now_ms()).map_err(|reason| {
             Failure::refused(format!(
                 "brokers cannot use the token: {reason}. They read the user name from the claim {user_claim} \
                  ({USER_CLAIM}). See also console.oidc.scope, console.oidc.token and console.oidc.parameters"
             ))
         })?;
-        Ok(Tokens { bearer, user, expiry_ms, id, refresh: text("refresh_token") })
+        Ok(Tokens { bearer, user, expiry_ms, id, subject, refresh: response.text("refresh_token") })
+    }
+
+    async fn fetch_keys(&self) -> Result<Value, Failure> {
+        read(&self.keys, self.oidc.service.send("GET", &self.keys, None, REQUEST_TIME).await)
     }
 
     /// Tells the provider that nobody needs a refresh token any more (RFC 7009).
