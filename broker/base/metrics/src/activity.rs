@@ -48,6 +48,9 @@ pub struct Activity {
     /// At most 1,000 partitions without a leader that were in a log dir which this broker does not find, by topic. The client may
     /// describe the topics.
     pub without_log_dir: Vec<(String, i32)>,
+    /// At most 1,000 replicas that this broker cannot open or create: topic, index, and the disk error. The client may describe the
+    /// topics.
+    pub unopened: Vec<(String, i32, String)>,
     /// At most 1,000 partitions that wait for offline replicas although another one runs: topic, index, and the awaited brokers.
     /// The client may describe the topics.
     pub waiting: Vec<(String, i32, Vec<i32>)>,

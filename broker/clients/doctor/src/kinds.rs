@@ -326,11 +326,18 @@ kinds! {
             other brokers that have a replica, and run the command below. It shows what the running replicas still \
             have, and changes nothing without --yes.",
     }
+    REPLICA_NOT_OPENED "replica-not-opened" Error {
+        title: "A running broker cannot open or create replicas",
+        consequence: "These replicas are offline. A partition without another replica is unavailable.",
+        cure: "If the volume is full, free disk space, inodes (df -i) or quota, for example by deleting a topic. The \
+            broker retries every second. After any other error, fix its cause and restart the broker.",
+    }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",
         consequence: "Clients cannot produce to or consume from these partitions.",
-        cure: "Start a broker that has a replica of these partitions. If that does not help, milena \
-            recover-partitions shows the way out that loses least. See docs/recovery.md.",
+        cure: "If a broker with a replica is down, start it. If it is running, the other findings or its log say why \
+            the replica is offline. As a last resort, milena recover-partitions shows the way out that loses least. \
+            See docs/recovery.md.",
     }
     PARTITIONS_UNDER_MIN_ISR "partitions-under-min-isr" Error {
         title: "Partitions have too few in-sync replicas",

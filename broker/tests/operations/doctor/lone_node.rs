@@ -152,3 +152,37 @@ fn a_filling_disk_is_a_warning_and_then_an_error() {
     assert!(ballast.write_all(&vec![0; 6 << 20]).is_err());
     assert_eq!(until_findings(&words, &["disk-full"]).exit_code(), 1);
 }
+
+/// Starts a node whose partitions are on a tmpfs with these options.
+fn on_tmpfs(options: &str) -> (SmallDisk, Nodes) {
+    let mut nodes = Nodes::new(1, Voters::Fixed);
+    let disk = SmallDisk::mount_as(nodes.dir().join("volume"), "tmpfs", options);
+    nodes.set(1, &format!("metadata.log.dir={}\nlog.dirs={}/data", nodes.log_dir(1).display(), disk.0.display()));
+    nodes.start_all();
+    (disk, nodes)
+}
+
+/// The size was negative, so the doctor skipped its check.
+#[test]
+#[ignore = "needs root"]
+fn a_volume_of_eight_exbibytes_has_the_largest_size() {
+    let (_disk, nodes) = on_tmpfs("size=8e");
+    let log_dirs = block_on(milena_client::brokers::log_dirs(&mut super::client(&nodes.bootstrap()), 1)).unwrap();
+    assert_eq!(log_dirs[0].total_bytes, i64::MAX);
+}
+
+/// The doctor advised to start the running broker, and the log asked for disk space on an empty volume.
+#[test]
+#[ignore = "needs root"]
+fn a_volume_without_inodes_is_named_as_the_reason() {
+    let (_disk, nodes) = on_tmpfs("size=1g,nr_inodes=40");
+    nodes.run("topics --create --topic orders --partitions 12");
+
+    let diagnosis = until_findings(&nodes.bootstrap(), &["partitions-offline", "replica-not-opened"]);
+    assert_evidence(&diagnosis, "partitions-offline", "has replicas [1], and broker 1 is running");
+    assert_evidence(&diagnosis, "replica-not-opened", "no free inodes");
+    assert!(nodes.log(1).contains("no free inodes"));
+
+    nodes.run("topics --delete --topic orders");
+    until_findings(&nodes.bootstrap(), &[]);
+}

@@ -73,6 +73,9 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> 
             let evidence = format!("broker {id} cannot find the log dir of {topic}-{index}");
             seen.add(&kinds::LOG_DIR_MISSING, evidence, [tool("recover-partitions", options)]);
         }
+        for (topic, index, error) in &activity.unopened {
+            seen.add(&kinds::REPLICA_NOT_OPENED, format!("{topic}-{index} on broker {id}: {error}"), []);
+        }
         for (topic, index, awaited) in &activity.waiting {
             if brokers.iter().flat_map(|it| &it.1.without_log_dir).any(|it| (&it.0, &it.1) == (topic, index)) {
                 continue;

@@ -40,7 +40,10 @@ fn judge_leaders(seen: &mut Observations, layout: &Layout) {
     for partition in layout.partitions() {
         let behind: Vec<_> = partition.replicas.iter().filter(|id| !partition.in_sync_replicas.contains(id)).collect();
         if !partition.is_online {
-            let evidence = format!("{} has replicas [{}]", partition.name, list(&partition.replicas));
+            let is_running = |id: &&i32| layout.nodes.contains_key(id) && !layout.silent.contains(id);
+            let running = list(partition.replicas.iter().filter(is_running));
+            let running = if running.is_empty() { running } else { format!(", and broker {running} is running") };
+            let evidence = format!("{} has replicas [{}]{running}", partition.name, list(&partition.replicas));
             seen.add(&kinds::PARTITIONS_OFFLINE, evidence, [tool("topics", "--describe --unavailable-partitions")]);
         } else if !behind.is_empty() {
             let evidence = format!("{} has out-of-sync replicas [{}]", partition.name, list(behind));

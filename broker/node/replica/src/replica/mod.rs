@@ -139,6 +139,8 @@ pub struct Replicas {
     moves: Moves,
     /// What a disk that is full or hangs could not take: to be opened in the log dir where it lies, or to be created.
     waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
+    /// The last disk error of each log that could not be opened or created.
+    open_errors: Mutex<BTreeMap<(Uuid, i32), String>>,
     /// A healed log was added to those.
     has_healed: Notify,
     creations: Creations,
@@ -172,6 +174,7 @@ impl Replicas {
             deletions: Deletions::default(),
             moves: Moves::default(),
             waiting_for_room: Mutex::default(),
+            open_errors: Mutex::default(),
             has_healed: Notify::new(),
             unproven: UnprovenLogs::default(),
             leaving: Mutex::default(),

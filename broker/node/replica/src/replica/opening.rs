@@ -99,6 +99,9 @@ impl Replicas {
     /// A log could not be opened or created. Answers whether it lacks only room.
     pub(super) fn on_failure(&self, topic: &TopicImage, index: i32, error: &StorageError) -> bool {
         let name = &topic.name;
+        if let StorageError::Disk(error) = error {
+            self.open_errors.lock().insert((topic.id, index), error.to_string());
+        }
         match error {
             StorageError::Disk(error) if error.is_full() => {
                 // It is tried every second: the first time is enough to say so.
@@ -115,6 +118,22 @@ impl Replicas {
                 false
             }
         }
+    }
+
+    /// The replicas that are offline because a disk error has kept their logs from opening, each with that error.
+    pub fn unopened(&self) -> Vec<(TopicPartition, String)> {
+        let (image, mut unopened) = (self.image(), Vec::new());
+        self.open_errors.lock().retain(|&(topic_id, index), error| {
+            let is_open = self.of_topic(topic_id).is_some_and(|partitions| partitions.contains_key(&index));
+            let Some(topic) = image.topics.by_id(topic_id) else { return false };
+            let is_missing =
+                !is_open && topic.partitions.get(&index).is_some_and(|it| it.replicas.contains(&self.host.id));
+            if is_missing {
+                unopened.push((TopicPartition::new(Arc::clone(&topic.name), index), error.clone()));
+            }
+            is_missing
+        });
+        unopened
     }
 
     pub(super) fn to_load(

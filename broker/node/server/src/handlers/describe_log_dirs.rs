@@ -57,8 +57,9 @@ pub(super) async fn handle(
         } else {
             result.topics = topics(rows.get(&index).into_iter().flatten());
             if let Some(Some(space)) = spaces.get(index) {
-                result.total_bytes = space.total_bytes as i64;
-                result.usable_bytes = space.usable_bytes as i64;
+                // An elastic file system reports 8 EiB.
+                result.total_bytes = i64::try_from(space.total_bytes).unwrap_or(i64::MAX);
+                result.usable_bytes = i64::try_from(space.usable_bytes).unwrap_or(i64::MAX);
             }
         }
         log_dirs.push(result);

@@ -195,6 +195,7 @@ async fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         aside: aside(context),
         hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),
         without_log_dir: without_log_dir(context),
+        unopened: unopened(context),
         waiting: waiting(context),
         is_retention_paused: node.image().is_retention_paused(),
         paused_topics: paused_topics(context),
@@ -233,6 +234,12 @@ fn without_log_dir(context: &Context<'_>) -> Vec<(String, i32)> {
     let partitions = context.node.replicas.partitions_that_miss_a_log_dir().into_iter();
     let visible = partitions.filter(|it| OnTopic::listed(Describe).allows(context, &it.topic));
     visible.take(PARTITIONS_MAX).map(|it| (it.topic.to_string(), it.partition)).collect()
+}
+
+fn unopened(context: &Context<'_>) -> Vec<(String, i32, String)> {
+    let replicas = context.node.replicas.unopened().into_iter();
+    let visible = replicas.filter(|(it, _)| OnTopic::listed(Describe).allows(context, &it.topic));
+    visible.take(PARTITIONS_MAX).map(|(it, error)| (it.topic.to_string(), it.partition, error)).collect()
 }
 
 fn blocked_letters(context: &Context<'_>) -> Vec<BlockedLetters> {
