@@ -21,7 +21,7 @@ use super::{
     Place, addresses, daemon, fail, health,
     local::launched::watch_launcher,
     provision::{self, User},
-    signals::Signals,
+    signals::{Signals, survive_as_jvm},
 };
 
 /// A start that ends this soon after a signal may serve clients already: then the broker stops in order.
@@ -79,7 +79,8 @@ async fn serve(
     extras: &Extras,
 ) -> Result<ExitCode, String> {
     let (node_id, roles) = (config.node_id, config.process_roles);
-    let mut signals = Signals::install().map_err(|error| format!("cannot register signal handlers: {error}"))?;
+    let signals = survive_as_jvm().and_then(|()| Signals::install());
+    let mut signals = signals.map_err(|error| format!("cannot register signal handlers: {error}"))?;
     if *place == Place::Background {
         signals.outlive_the_terminal();
     }

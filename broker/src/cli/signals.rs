@@ -1,11 +1,14 @@
-//! The signals that end a broker, and those that it was started to ignore.
+//! The signals that end a broker, those that it survives, and those that it was started to ignore.
 //!
 //! `nohup` starts a program with SIGHUP ignored, and a shell script starts what stands before `&` with SIGINT ignored. A
 //! JVM leaves such a signal ignored, and so does this broker. Whoever installs a handler must have looked before.
 
 use std::{future::pending, io};
 
-use milena_system::signals::{Interrupts, is_ignored};
+use milena_system::{
+    SIGNALS_OF_JVM,
+    signals::{Interrupts, is_ignored},
+};
 use milena_tools::unless_ignored;
 use rustix::process::Signal as Number;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -56,6 +59,21 @@ impl Signals {
             () = heard(self.hangup.as_mut()) => Ended { signal: Number::HUP, name: "SIGHUP", exit_code: 129 },
         }
     }
+}
+
+/// Lets a broker survive the signals that a JVM survives. Scripts send SIGQUIT to get a thread dump.
+pub(super) fn survive_as_jvm() -> io::Result<()> {
+    for number in SIGNALS_OF_JVM {
+        // The handler stays.
+        drop(signal(SignalKind::from_raw(*number))?);
+    }
+    let mut quit = signal(SignalKind::quit())?;
+    tokio::spawn(async move {
+        while quit.recv().await.is_some() {
+            tracing::info!(target: "milena", "Ignoring SIGQUIT: Milena runs no JVM, and prints no thread dump");
+        }
+    });
+    Ok(())
 }
 
 async fn heard(signal: Option<&mut Signal>) {

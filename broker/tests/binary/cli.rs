@@ -455,6 +455,21 @@ fn signals_that_were_ignored_at_the_start_stay_ignored() {
     assert_eq!(stop(running, "TERM").0, Some(143));
 }
 
+/// `kill -3`, which asks a JVM for a thread dump, killed the broker. These are all signals that Java 17 or 25 survives.
+#[test]
+fn a_broker_survives_the_signals_that_a_jvm_survives() {
+    let node = Node::with_voters();
+    let mut command = Command::new("/usr/bin/env");
+    command.args(["--default-signal", MILENA]);
+    let mut running = start_as(command, &node);
+    for signal in ["USR2", "PIPE", "CHLD", "CONT", "URG", "XFSZ", "WINCH", "33", "62", "QUIT"] {
+        let kill = format!("kill -{signal} {}", running.pid());
+        assert!(Command::new("/bin/sh").args(["-c", &kill]).status().unwrap().success(), "{signal}");
+    }
+    running.until_printed("Ignoring SIGQUIT");
+    assert_eq!(stop(running, "TERM").0, Some(143));
+}
+
 /// A command with a `$LOG_DIR` of its own, so that it touches no broker of somebody else.
 fn with_log_dir(log_dir: &Path, arguments: &[&str]) -> (i32, String, String) {
     let mut command = support::milena();
@@ -538,6 +553,20 @@ fn check_warns_of_a_replication_factor_that_one_broker_cannot_meet() {
         out.contains("warning: offsets.topic.replication.factor=3 is more than the current number of brokers"),
         "{out}"
     );
+}
+
+#[test]
+fn check_and_startup_warn_of_requests_that_may_exhaust_the_memory() {
+    const WARNING: &str = "socket.request.max.bytes=2000000000 is more than a quarter of the ";
+    let node = Node::new("controller.quorum.voters=1@localhost:9093\nsocket.request.max.bytes=2000000000\n");
+    let limited = || {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", "ulimit -d 4000000; exec \"$0\" \"$@\"", MILENA]);
+        shell
+    };
+    let (code, out, _) = outcome(&limited().arg("check").arg(&node.file).env_clear().output().unwrap());
+    assert!(code == 0 && out.contains(&format!("warning: {WARNING}")), "{out}");
+    assert!(start_as(limited(), &node).stdout().contains(WARNING));
 }
 
 #[test]

@@ -6,9 +6,9 @@
 //! [`LARGE_BYTES`] have room and a queue of their own, so that others do not wait for them.
 //!
 //! Half-received requests that wait for each other's room would stop everybody. So there are two kinds of room: the
-//! pool, which is taken in steps, and the reserve, as large as the largest request, from which the head of the queue
-//! gets all that it still needs at once. Whoever holds reserve never waits for room again: it ends, and the next in
-//! the queue gets its turn.
+//! pool, which is taken in steps, and the reserve, from which the head of the queue gets all that it still needs at
+//! once. A request that is larger than the reserve gets it alone. Whoever holds reserve never waits for room again:
+//! it ends, and the next in the queue gets its turn.
 //!
 //! That leaves peers that do not go on. While somebody waits, whoever holds room must move so fast that it would be
 //! done within [`DONE_WITHIN`], or lose its connection; so must a peer that does not read its answers while somebody
@@ -38,7 +38,7 @@ pub(crate) type SeatId = u64;
 pub struct Room {
     /// For requests of up to 1 MiB, which must fit into its reserve.
     pub usual: RequestRoom,
-    /// For larger requests, the largest of which must fit into its reserve.
+    /// For larger requests. One at a time may exceed its reserve.
     pub large: RequestRoom,
     /// For the buffers that connections keep between two large requests.
     pub kept_buffers: usize,
@@ -65,13 +65,13 @@ impl Room {
     };
 
     /// Divides `queued_max` bytes of requests, none of which is larger than `request_max`. Where `queued_max` is less
-    /// than two such requests, half of it remains beside the reserve for one of them.
+    /// than two such requests, the reserve for large requests is half of it.
     pub fn of(queued_max: usize, request_max: usize) -> Self {
         let half = queued_max.saturating_sub(request_max).max(queued_max / 2) / 2;
         let reserve = (half / 4).max(LARGE_BYTES);
         Self {
             usual: RequestRoom { pool: half.saturating_sub(reserve), reserve },
-            large: RequestRoom { pool: half, reserve: request_max },
+            large: RequestRoom { pool: half, reserve: queued_max - 2 * half },
             kept_buffers: queued_max / 8,
             answers: queued_max / 2,
         }
@@ -110,7 +110,8 @@ impl Requests {
         if self.pool_used.saturating_add(step) <= self.room.pool {
             return Some(Grant::Pool(step));
         }
-        (self.reserve_used.saturating_add(remaining) <= self.room.reserve).then_some(Grant::Reserve(remaining))
+        (self.reserve_used == 0 || self.reserve_used.saturating_add(remaining) <= self.room.reserve)
+            .then_some(Grant::Reserve(remaining))
     }
 }
 
@@ -384,12 +385,25 @@ mod tests {
 
     #[test]
     fn the_largest_request_fits_whatever_the_limit() {
-        for queued_max in [LARGEST, 128 * MIB, 400 * MIB] {
-            let Room { usual, large, .. } = Room::of(queued_max, LARGEST);
-            assert_eq!(large.reserve, LARGEST);
+        for queued_max in [16 * MIB, LARGEST, 128 * MIB, 400 * MIB] {
+            let room @ Room { usual, large, .. } = Room::of(queued_max, LARGEST);
+            let mut budget = Budget::new(room);
+            let id = budget.enter(Activity::default());
+            assert!(send(&mut budget, id, LARGEST));
             assert!(usual.reserve >= LARGE_BYTES);
             let all = usual.pool + usual.reserve + large.pool + large.reserve;
-            assert!(all <= queued_max.max(queued_max / 2 + LARGEST), "{queued_max}: {all}");
+            assert!(all <= queued_max, "{queued_max}: {all}");
+        }
+    }
+
+    /// With `socket.request.max.bytes=1000000000`, sixteen requests of 45 MB filled a container of 512 MiB.
+    #[test]
+    fn only_one_request_at_a_time_exceeds_the_limit() {
+        for size in [45 * MIB, 300 * MIB] {
+            let mut budget = Budget::new(Room::of(128 * MIB, 1_000_000_000));
+            let ids = [(); 16].map(|()| budget.enter(Activity::default()));
+            let received = ids.into_iter().filter(|id| send(&mut budget, *id, size)).count();
+            assert!((1..=(128 * MIB / size).max(1)).contains(&received), "{received} of {size} bytes");
         }
     }
 

@@ -12,8 +12,8 @@ pub mod signals;
 use std::path::PathBuf;
 
 pub use platform::{
-    boot_id, describe, end_with_parent, is_single_threaded, limit_arenas, lower_priority_of_thread, network_namespace,
-    processes, release_freed_memory, socket_address, usage,
+    SIGNALS_OF_JVM, boot_id, describe, end_with_parent, is_single_threaded, limit_arenas, lower_priority_of_thread,
+    network_namespace, open_files_max, processes, release_freed_memory, socket_address, usage,
 };
 use rustix::process::{Resource, getrlimit};
 
@@ -61,6 +61,12 @@ pub fn memory_of_this_process() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn no_more_files_are_planned_than_the_soft_limit_allows() {
+        let soft = super::getrlimit(super::Resource::Nofile).current.unwrap_or(u64::MAX);
+        assert!((64..=soft).contains(&super::open_files_max()));
+    }
+
     #[test]
     fn the_memory_is_known() {
         assert!((64 << 20..1 << 50).contains(&super::memory_of_this_process()));

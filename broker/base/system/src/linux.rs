@@ -1,5 +1,6 @@
 //! The calls that only Linux has, most of them reads of `/proc`.
 
+use std::ffi::c_int;
 use std::fs;
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;
@@ -9,6 +10,9 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Signal};
 
 use crate::{Process, Usage};
+
+/// The signals that a JVM uses internally, and survives: SIGUSR2 suspends a thread, and `SIGRTMAX - 2` interrupts its I/O.
+pub const SIGNALS_OF_JVM: &[c_int] = &[libc::SIGUSR2, 62];
 
 /// The unit of times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -66,6 +70,11 @@ pub(crate) fn is_from_terminal(signal: &libc::siginfo_t) -> bool {
 /// Whether this process is known to have one thread.
 pub fn is_single_threaded() -> bool {
     fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1)
+}
+
+/// How many descriptors this process may open.
+pub fn open_files_max() -> u64 {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 /// A value that changes with each boot. Empty if it is unknown.

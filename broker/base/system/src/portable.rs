@@ -2,6 +2,7 @@
 
 #![expect(unsafe_code, reason = "neither the standard library nor rustix has these calls")]
 
+use std::ffi::c_int;
 use std::io;
 use std::os::unix::net::SocketAddr;
 
@@ -9,11 +10,21 @@ use rustix::process::Pid;
 
 use crate::{Process, Usage};
 
+/// The signals that a JVM uses internally, and survives: SIGUSR2 suspends a thread.
+pub const SIGNALS_OF_JVM: &[c_int] = &[libc::SIGUSR2];
+
 /// The machine's memory.
 pub(crate) fn memory_bytes() -> u64 {
     // SAFETY: the call only reads a constant of the system.
     let [pages, page_bytes] = [libc::_SC_PHYS_PAGES, libc::_SC_PAGESIZE].map(|name| unsafe { libc::sysconf(name) });
     (pages as u64).saturating_mul(page_bytes as u64)
+}
+
+/// How many descriptors this process may open. macOS accepts any `RLIMIT_NOFILE`, but also enforces `kern.maxfilesperproc`.
+/// This call returns the lower of the two.
+pub fn open_files_max() -> u64 {
+    // SAFETY: the call takes no argument, and changes nothing.
+    u64::try_from(unsafe { libc::getdtablesize() }).unwrap_or(u64::MAX)
 }
 
 /// Does nothing: only glibc has arenas.

@@ -30,7 +30,7 @@ pub fn raise_limit() {
 
 /// The shares under the limit in force.
 pub(crate) fn shares() -> Shares {
-    share(getrlimit(Resource::Nofile).current.unwrap_or(ENOUGH).min(ENOUGH))
+    share(milena_system::open_files_max().min(ENOUGH))
 }
 
 /// A third for files, which can be opened again; an eighth in reserve; the rest for connections, which cannot wait.

@@ -20,13 +20,27 @@ pub(super) fn room(config: &ServerConfig) -> Room {
         };
     }
     let memory = memory_of_this_process();
-    let queued_max = usize::try_from(memory / PART).unwrap_or(usize::MAX).max(request_max);
+    let queued_max = usize::try_from(memory / PART).unwrap_or(usize::MAX);
     tracing::info!(
         target: "kafka.network.SocketServer",
         "In-flight requests may use {queued_max} bytes of memory: {QUEUED_MAX} is not set, so the limit is derived \
          from the {memory} bytes that this process may use"
     );
+    warn_of_large_requests(config);
     Room::of(queued_max, request_max)
+}
+
+/// Warns if a single request may exceed the derived limit. A limit that was set is never that low.
+pub(crate) fn warn_of_large_requests(config: &ServerConfig) {
+    let (memory, request_max) = (memory_of_this_process(), config.settings.socket_request_max_bytes);
+    if !config.static_config.contains_key(QUEUED_MAX) && request_max.max(1) as u64 > memory / PART {
+        tracing::warn!(
+            target: "kafka.network.SocketServer",
+            "socket.request.max.bytes={request_max} is more than a quarter of the {memory} bytes of memory that this \
+             process may use. The broker receives such large requests one at a time, but one of them may exhaust the \
+             memory. Lower socket.request.max.bytes, or add memory"
+        );
+    }
 }
 
 #[cfg(test)]
@@ -40,7 +54,8 @@ mod tests {
         };
         assert_eq!(room_of(&[(QUEUED_MAX, "-1")]), Room::UNLIMITED);
         assert_eq!(room_of(&[(QUEUED_MAX, "400000000")]), Room::of(400_000_000, 104_857_600));
-        assert_eq!(room_of(&[]).large.reserve, 104_857_600);
+        let quarter = (memory_of_this_process() / PART) as usize;
+        assert_eq!(room_of(&[("socket.request.max.bytes", "2147483647")]), Room::of(quarter, 2_147_483_647));
         assert!(room_of(&[]) != Room::UNLIMITED);
     }
 }

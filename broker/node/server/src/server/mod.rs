@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 use crate::handlers::context::EndpointType;
 use crate::node::Node;
 use doors::Doors;
+pub(crate) use memory_limit::warn_of_large_requests;
 
 /// One configured listener, bound: a name and where its connections come from.
 #[derive(Debug)]

@@ -16,6 +16,7 @@ use crate::kept_security;
 pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     check_security(config.clone())?;
+    crate::server::warn_of_large_requests(&config);
     if disk.read_dir(&config.metadata_log_dir).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
         let dir = config.metadata_log_dir.display();
         tracing::warn!("The log dirs are not checked, because this user has no permission to read {dir}");
