@@ -9,7 +9,7 @@ mod writer;
 use bytes::{Buf, BufMut, Bytes};
 
 pub use reader::Reader;
-pub use writer::{TaggedFields, Writer};
+pub use writer::{STRING_BYTES_MAX, StringTooLong, TaggedFields, Writer};
 
 /// How strings, arrays and tagged fields stand in a version of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,6 +22,7 @@ use milena_metadata::decide::Operation;
 use milena_protocol::Codec;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::legacy::{Magic, MessageSetBuilder};
+use milena_protocol::wire::{STRING_BYTES_MAX, StringTooLong};
 use milena_storage::disk::Disk as _;
 use milena_storage::{AppendOrigin, SimDisk, TransactionalWriter, Verification};
 use rand::rngs::SmallRng;
@@ -42,16 +43,17 @@ struct Added {
 }
 
 impl CoordinatorRecord for Added {
-    fn write_key(&self, key: &mut BytesMut) {
+    fn write_key(&self, key: &mut BytesMut) -> Result<(), StringTooLong> {
         key.put_slice(self.name.as_bytes());
+        if self.name.len() > STRING_BYTES_MAX { Err(StringTooLong(self.name.len())) } else { Ok(()) }
     }
 
-    fn write_value(&self, _: ValueVersions, value: &mut BytesMut) -> bool {
+    fn write_value(&self, _: ValueVersions, value: &mut BytesMut) -> Result<bool, StringTooLong> {
         value.put_i64(self.amount);
         // Nothing that compression could make small.
         let mut random = SmallRng::seed_from_u64(7);
         value.extend((0..self.padding).map(|_| random.random::<u8>()));
-        true
+        Ok(true)
     }
 
     fn read(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {
@@ -336,6 +338,8 @@ async fn a_refused_append_changes_nothing() {
     let running = start(&SimDisk::new(1)).await;
     let too_large = vec![added("a", 1, 0), added("a", 1, 20_000)];
     assert_eq!(running.ask(Ask::Add(too_large, Divisible::No)).await, Err(ResponseError::UnknownServerError));
+    let too_long = vec![added("a", 1, 0), added(&"b".repeat(STRING_BYTES_MAX + 1), 1, 0)];
+    assert_eq!(running.ask(Ask::Add(too_long, Divisible::Yes)).await, Err(ResponseError::UnknownServerError));
     assert_eq!(running.ask(Ask::Sum("a")).await, Ok(0));
     running.broker.shutdown().await;
 }

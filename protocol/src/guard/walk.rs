@@ -5,15 +5,13 @@ use bytes::BytesMut;
 use super::program::{Array, KnownTag, Null, Program, Step};
 use super::{GuardError, Measured};
 use crate::utf8::decode_as_java;
-use crate::wire::{Encoding, WireError, Writer, get_uvarint};
+use crate::wire::{Encoding, STRING_BYTES_MAX, WireError, Writer, get_uvarint};
 
 /// What the decoder may allocate once, besides structs: the shared counter of the frame's buffer.
 const DECODER_BYTES: usize = 64;
 /// A `BTreeMap<i32, Bytes>` allocates a node for eleven with its first entry, and every node is at least about half full.
 const FIRST_TAG_BYTES: usize = 416;
 const NEXT_TAG_BYTES: usize = 100;
-/// Kafka's readers refuse longer strings, also where the length is a varint.
-const STRING_BYTES_MAX: usize = i16::MAX as usize;
 /// Kafka's readers refuse more elements in an array, and more tagged fields in a struct (`MessageUtil`).
 const ELEMENTS_MAX: usize = 1_000_000;
 const TAGGED_FIELDS_MAX: usize = 10_000;

@@ -3,17 +3,35 @@ use uuid::Uuid;
 
 use super::{Encoding, put_uvarint, uvarint_bytes};
 
-/// Appends values to a buffer, as Kafka's generated messages do.
+/// Maximum length of a string that Kafka writes or reads, in both encodings.
+pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
+
+/// A string is longer than [`STRING_BYTES_MAX`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a string of {0} bytes is too long to be serialized")]
+pub struct StringTooLong(pub usize);
+
+/// Appends values to a buffer, as Kafka's generated messages do. Unless the caller has checked the lengths of its strings, it
+/// must call [`Writer::finish`].
 #[derive(Debug)]
 pub struct Writer<'a> {
     bytes: &'a mut BytesMut,
     encoding: Encoding,
+    error: Option<StringTooLong>,
 }
 
 #[expect(missing_docs, reason = "each method is named after the type it writes")]
 impl<'a> Writer<'a> {
     pub fn new(bytes: &'a mut BytesMut, encoding: Encoding) -> Self {
-        Writer { bytes, encoding }
+        Writer { bytes, encoding, error: None }
+    }
+
+    /// Ends the writing.
+    ///
+    /// # Errors
+    /// If a string was too long. The caller must then discard the bytes.
+    pub fn finish(self) -> Result<(), StringTooLong> {
+        self.error.map_or(Ok(()), Err)
     }
 
     pub fn unsigned_varint(&mut self, value: u32) {
@@ -53,20 +71,16 @@ impl<'a> Writer<'a> {
         self.raw(value.as_bytes());
     }
 
-    /// Plain text ends after 32767 bytes at the latest. No client can send more in one string; only a name that was made
-    /// of several could be longer.
+    /// A string of more than [`STRING_BYTES_MAX`] makes [`Writer::finish`] fail.
     pub fn string(&mut self, value: &str) {
-        match self.encoding {
-            Encoding::Plain => {
-                let value = &value[..value.floor_char_boundary(i16::MAX as usize)];
-                self.int16(value.len() as i16);
-                self.raw(value.as_bytes());
-            }
-            Encoding::Flexible => {
-                self.unsigned_varint(value.len() as u32 + 1);
-                self.raw(value.as_bytes());
-            }
+        if value.len() > STRING_BYTES_MAX {
+            self.error = Some(StringTooLong(value.len()));
         }
+        match self.encoding {
+            Encoding::Plain => self.int16(i16::try_from(value.len()).unwrap_or(-1)),
+            Encoding::Flexible => self.unsigned_varint(value.len() as u32 + 1),
+        }
+        self.raw(value.as_bytes());
     }
 
     pub fn nullable_string(&mut self, value: Option<&str>) {
@@ -204,11 +218,16 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_is_cut_between_characters_where_its_length_ends() {
-        let mut bytes = BytesMut::new();
-        Writer::new(&mut bytes, Encoding::Plain).string(&"é".repeat(20_000));
-        let text = Reader::new(&bytes, Encoding::Plain).string().unwrap();
-        assert_eq!(&*text, "é".repeat(16_383));
+    fn a_string_that_kafka_cannot_read_is_an_error() {
+        for encoding in [Encoding::Plain, Encoding::Flexible] {
+            for (length, expected) in [(32_767, Ok(())), (32_768, Err(StringTooLong(32_768)))] {
+                let mut bytes = BytesMut::new();
+                let mut writer = Writer::new(&mut bytes, encoding);
+                writer.string(&"x".repeat(length));
+                writer.string("short");
+                assert_eq!(writer.finish(), expected, "{encoding:?}");
+            }
+        }
     }
 
     #[test]

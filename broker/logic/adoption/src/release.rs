@@ -2,6 +2,7 @@
 
 mod crashes;
 mod dirs;
+mod groups;
 mod leaders;
 mod snapshot;
 
@@ -16,6 +17,7 @@ use crate::{Findings, Refusal, networks};
 pub use crashes::{LogEnds, keep_best_logs, log_ends};
 pub use dirs::check_dirs;
 pub(crate) use dirs::check_entries;
+pub use groups::check_groups;
 pub use snapshot::snapshot;
 
 /// The lowest `metadata.version` of each release of Kafka.

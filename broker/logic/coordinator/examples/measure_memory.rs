@@ -88,8 +88,8 @@ fn measure<S: Shard>(name: &str, settings: &S::Settings, requests: impl Fn(u64) 
             for record in outcome.records {
                 key.clear();
                 value.clear();
-                record.write_key(&mut key);
-                record.write_value(ValueVersions::LATEST, &mut value);
+                record.write_key(&mut key).expect("the names are short");
+                record.write_value(ValueVersions::LATEST, &mut value).expect("the names are short");
                 logged += key.len() + value.len();
                 shard.apply(RecordContext { offset, producer: None }, record);
                 offset += 1;

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use milena_metadata::image::FeaturesImage;
-use milena_protocol::wire::WireError;
+use milena_protocol::wire::{StringTooLong, WireError};
 
 /// The first `metadata.version` that no Kafka 3 supports: 4.0-IV0.
 const KAFKA_4_METADATA_VERSION: i16 = 22;
@@ -48,10 +48,16 @@ pub(crate) fn split_number(bytes: &[u8]) -> Result<(i16, &[u8]), WireError> {
 /// One record of a coordinator's partition, in Kafka's own encoding.
 pub trait CoordinatorRecord: Sized + Send + std::fmt::Debug + 'static {
     /// Appends the key.
-    fn write_key(&self, key: &mut BytesMut);
+    ///
+    /// # Errors
+    /// If the record cannot be stored.
+    fn write_key(&self, key: &mut BytesMut) -> Result<(), StringTooLong>;
 
     /// Appends the value; false for a tombstone.
-    fn write_value(&self, versions: ValueVersions, value: &mut BytesMut) -> bool;
+    ///
+    /// # Errors
+    /// If the record cannot be stored.
+    fn write_value(&self, versions: ValueVersions, value: &mut BytesMut) -> Result<bool, StringTooLong>;
 
     /// The record that a key and a value hold; `None` for a type that this version does not know, which is skipped.
     ///
@@ -100,8 +106,8 @@ pub(crate) mod golden {
         let versions = ValueVersions::of(&MetadataImage::from_records(&levels, 1, 1).features);
 
         let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
-        record.write_key(&mut key);
-        let is_there = record.write_value(versions, &mut value);
+        record.write_key(&mut key).unwrap();
+        let is_there = record.write_value(versions, &mut value).unwrap();
         assert!(is_there || value.is_empty(), "a tombstone has no bytes");
         (key.into(), is_there.then(|| value.into()))
     }

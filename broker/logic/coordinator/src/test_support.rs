@@ -186,8 +186,8 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
     fn is_too_large(&self, records: &[S::Record]) -> bool {
         let mut bytes = BytesMut::new();
         for record in records {
-            record.write_key(&mut bytes);
-            record.write_value(ValueVersions::LATEST, &mut bytes);
+            record.write_key(&mut bytes).unwrap();
+            record.write_value(ValueVersions::LATEST, &mut bytes).unwrap();
         }
         bytes.len() > self.batch_bytes_max
     }

@@ -14,6 +14,7 @@ mod deadlines;
 mod draft;
 mod error;
 mod finished;
+pub mod kafka_replay;
 pub mod membership;
 mod metadata_hash;
 mod modern;

@@ -116,6 +116,10 @@ fn write(
     }
     check_topic(at, &key)?;
     check_count(request.state_batches.len())?;
+    // Kafka adds 1 to the last offset when it loads the state, and fails after the overflow.
+    if request.state_batches.iter().any(|batch| batch.last_offset == Offset::MAX) {
+        return Err(StateError::invalid("The last offset of a state batch is too large."));
+    }
 
     // The count of a late write refers to an earlier start offset.
     let delivery_complete_count = match request.start_offset.cmp(&value.start_offset) {

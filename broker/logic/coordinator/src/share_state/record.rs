@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use milena_protocol::flexible_structs;
 use milena_protocol::messages::flexible::{Field, Sink};
 use milena_protocol::messages::share_state::StateBatch;
-use milena_protocol::wire::{Encoding, Reader, Writer};
+use milena_protocol::wire::{Encoding, Reader, StringTooLong, Writer};
 
 use super::SharePartitionKey;
 use crate::record::{CoordinatorRecord, RecordError, ValueVersions, split_number};
@@ -49,7 +49,7 @@ pub enum ShareStateRecord {
 }
 
 impl CoordinatorRecord for ShareStateRecord {
-    fn write_key(&self, bytes: &mut BytesMut) {
+    fn write_key(&self, bytes: &mut BytesMut) -> Result<(), StringTooLong> {
         let (record_type, key) = match self {
             Self::Snapshot(key, _) | Self::Tombstone(key) => (SNAPSHOT, key),
             Self::Update(key, _) => (UPDATE, key),
@@ -59,15 +59,16 @@ impl CoordinatorRecord for ShareStateRecord {
         writer.string(&key.group);
         writer.uuid(key.topic_id);
         writer.int32(key.partition);
+        writer.finish()
     }
 
-    fn write_value(&self, _: ValueVersions, bytes: &mut BytesMut) -> bool {
+    fn write_value(&self, _: ValueVersions, bytes: &mut BytesMut) -> Result<bool, StringTooLong> {
         match self {
             Self::Snapshot(_, value) => write_value(value, bytes),
             Self::Update(_, value) => write_value(value, bytes),
-            Self::Tombstone(_) => return false,
+            Self::Tombstone(_) => return Ok(false),
         }
-        true
+        Ok(true)
     }
 
     fn read(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {

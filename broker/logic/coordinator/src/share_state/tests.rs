@@ -107,6 +107,16 @@ fn a_change_that_may_be_older_than_the_last_reset_is_refused() {
     }
 }
 
+/// Kafka failed to load the whole partition of `__share_group_state`.
+#[test]
+fn a_batch_that_ends_at_the_highest_offset_is_refused() {
+    let mut states = states();
+    ask(&mut states, 0, initialize(0, 0)).unwrap();
+    for (last_offset, expected) in [(Offset::MAX - 1, None), (Offset::MAX, Some(InvalidRequest))] {
+        assert_eq!(ask(&mut states, 0, write((0, 0), 0, &[batch(5, last_offset, 0, 1)])).err(), expected);
+    }
+}
+
 #[test]
 fn checks_come_in_kafkas_order() {
     let mut states = states();

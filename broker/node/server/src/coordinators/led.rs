@@ -518,8 +518,11 @@ fn encode<R: CoordinatorRecord>(
     for record in records {
         key.clear();
         value.clear();
-        record.write_key(&mut key);
-        let has_value = record.write_value(versions, &mut value);
+        let written = record.write_key(&mut key).and_then(|()| record.write_value(versions, &mut value));
+        let has_value = written.map_err(|error| {
+            tracing::warn!(target: "kafka.coordinator", "A coordinator cannot store a record, so a request failed: {error}");
+            ResponseError::UnknownServerError
+        })?;
         batch.append(now, Some(&key), has_value.then_some(&value), []);
     }
     batch.build().map_err(|_| ResponseError::UnknownServerError)

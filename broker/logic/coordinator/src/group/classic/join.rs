@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::JoinGroupRequest;
+use milena_protocol::wire::STRING_BYTES_MAX;
 
 use super::member::{ClassicMember, Parked};
 use super::reply::join_error;
@@ -67,6 +68,12 @@ pub(in crate::group) fn join(
         _ if !member_id.is_empty() => return refused(member_id, ResponseError::UnknownMemberId),
         Some((name, group)) => {
             group_tombstones(Some(group), name, &mut outcome.records);
+            if matches!(group, Group::Streams(_)) {
+                // In a compacted log, Kafka takes a member's tombstone after an offset for a living group. It then fails at the
+                // records of another protocol. So no offset may stay in front of a streams group that has ended.
+                shard.offsets.rewrite(name, &mut outcome.records);
+                outcome.is_divisible = true;
+            }
             ClassicGroup::new(Arc::clone(name), at.wall)
         }
         None => ClassicGroup::new(kept(&request.group_id), at.wall),
@@ -97,6 +104,13 @@ pub(in crate::group) fn check_request(at: At<'_>, request: &JoinGroupRequest) ->
     Ok(())
 }
 
+/// An id that begins with as much of `prefix` as a string has room for beside the unique part.
+fn new_member_id(prefix: &str, seed: u64) -> Arc<str> {
+    let unique = format!("-{}", random_uuid(seed));
+    let prefix = &prefix[..prefix.floor_char_boundary(STRING_BYTES_MAX - unique.len())];
+    format!("{prefix}{unique}").into()
+}
+
 /// A refusal, with the member id that it names.
 type Refused<'a> = (&'a str, ResponseError);
 
@@ -124,7 +138,7 @@ impl ClassicGroup {
             self.join_new(join, kept(&request.member_id), outcome);
             return Ok(());
         }
-        let new_id = format!("{}-{}", instance_id.unwrap_or(&client.id), random_uuid(ticket.seed)).into();
+        let new_id = new_member_id(instance_id.unwrap_or(&client.id), ticket.seed);
         match instance_id.map(|instance_id| self.static_members.get(instance_id).cloned()) {
             Some(Some(replaced_id)) => self.join_static_again(join, &replaced_id, &new_id, outcome),
             None if client.version >= MEMBER_ID_REQUIRED => self.give_member_id(join, new_id, outcome),

@@ -76,6 +76,10 @@ impl ClassicGroup {
         group.leader = value.leader;
         let chosen = value.protocol.clone().unwrap_or_default();
         for member in value.members {
+            // Milena 0.8 and earlier cut long member ids, so that several members can have the same one.
+            if group.members.contains_key(&member.member_id) {
+                continue;
+            }
             let protocol = Protocol { name: Arc::clone(&chosen), metadata: member.subscription };
             let rebalance_timeout_ms = match member.rebalance_timeout_ms {
                 // Written by a version that had none.

@@ -498,3 +498,19 @@ fn five_hundred_members_join_rebalance_and_leave_in_the_delays_of_the_protocol()
     assert_eq!(state(&mut groups, "group"), "Empty");
     assert_eq!(groups.now, began);
 }
+
+/// The id was too long for a response, and the record kept only its beginning, which was the same for all such members.
+#[test]
+fn the_longest_names_give_member_ids_that_can_be_stored() {
+    let mut groups = Groups::new(GroupSettings::default());
+    let member = |end| Member::new("group", &["a"]).with_instance_id(&format!("{}{end}", "é".repeat(16_383)));
+    let mut members = ['a', 'b', 'c'].map(member);
+    groups.settle(&mut members);
+    assert!(members.iter().all(|member| member.id.len() <= 32_767));
+
+    groups.compact();
+    groups.reload();
+    for member in &members {
+        assert_eq!(groups.heartbeat(member).error_code, 0);
+    }
+}

@@ -53,6 +53,12 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
 
     let members = group.members().map(|member| Ok((Arc::clone(&member.member_id), upgrade_member(group, member, at)?)));
     let members = members.collect::<Result<BTreeMap<_, _>, _>>().map_err(refused)?;
+    // Kafka cannot load a consumer group in which a partition has two owners.
+    let mut owned = BTreeSet::new();
+    if !members.values().flat_map(Member::partitions).all(|partition| owned.insert(partition)) {
+        return Err(GroupError::OverlappingAssignments(Arc::clone(name)));
+    }
+
     for (id, member) in &members {
         draft.push(member.metadata_record(name, id));
     }

@@ -43,7 +43,7 @@ impl Owners {
 
     /// Notes that a member had the partitions `before`, and has those `after`.
     ///
-    /// The leader of a classic group may have given a partition to two members. The one with the later record is its owner.
+    /// In the records of Milena 0.8 and earlier, two members may have the same partition. The one with the later record is its owner.
     pub(super) fn update<'a>(
         &mut self,
         id: &Arc<str>,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use milena_protocol::Timestamp;
 use milena_protocol::types::NO_TIMESTAMP;
+use milena_protocol::wire::STRING_BYTES_MAX;
 
 use super::OffsetCommitValue;
 use crate::group::record::GroupRecord;
@@ -17,8 +18,6 @@ use crate::shard::Outcome;
 
 /// How often an offset is renewed within `offsets.retention.minutes`. It keeps most of that time if the source is lost.
 const RENEWALS: Timestamp = 10;
-/// Maximum length of a string in a record.
-const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 pub(in crate::group) fn copy(
     shard: &GroupShard,

@@ -218,9 +218,20 @@ impl Offsets {
         records.extend(pending.into_iter().map(|key| self.tombstone(key)));
     }
 
+    /// Writes a group's offsets again, except those that an open transaction would then fail to replace.
+    pub(super) fn rewrite(&self, group: &str, records: &mut Vec<GroupRecord>) {
+        let all = self.groups.find(group).into_iter().flat_map(|group| self.committed.range(Key::all_of(group)));
+        let settled = all.filter(|(key, _)| !self.pending.contains(**key));
+        records.extend(settled.map(|(key, offset)| self.record(*key, Some(offset.value.clone()))));
+    }
+
     fn tombstone(&self, key: Key) -> GroupRecord {
+        self.record(key, None)
+    }
+
+    fn record(&self, key: Key, value: Option<OffsetCommitValue>) -> GroupRecord {
         let (group, topic) = (Arc::clone(self.groups.name(key.group)), Arc::clone(self.topics.name(key.topic)));
-        GroupRecord::OffsetCommit { group, topic, partition: key.partition, value: None }
+        GroupRecord::OffsetCommit { group, topic, partition: key.partition, value }
     }
 
     /// Whether there is memory for these records. An offset that takes the place of another one takes nothing.

@@ -5,7 +5,7 @@
 
 use bytes::{BufMut, BytesMut};
 use milena_protocol::types::{NO_LEADER_EPOCH, NO_TIMESTAMP};
-use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
+use milena_protocol::wire::{Encoding, Reader, StringTooLong, WireError, Writer};
 use uuid::Uuid;
 
 use super::modern::{Entry, Schema as _};
@@ -35,59 +35,65 @@ const FIRST_FLEXIBLE: i16 = 4;
 const COPY_TAG: u32 = 127;
 
 impl CoordinatorRecord for GroupRecord {
-    fn write_key(&self, key: &mut BytesMut) {
+    fn write_key(&self, key: &mut BytesMut) -> Result<(), StringTooLong> {
         let mut write = |record_type, names: &[&str]| {
             key.put_i16(record_type);
             let mut writer = Writer::new(key, Encoding::Plain);
             for name in names {
                 writer.string(name);
             }
+            writer.finish()
         };
         match self {
             Self::OffsetCommit { group, topic, partition, .. } => {
-                write(OFFSET_COMMIT, &[group, topic]);
+                write(OFFSET_COMMIT, &[group, topic])?;
                 key.put_i32(*partition);
+                Ok(())
             }
             Self::GroupMetadata { group, .. } => write(GROUP_METADATA, &[group]),
             Self::ConsumerGroupMetadata { group, .. } => write(CONSUMER_GROUP_METADATA, &[group]),
             Self::ConsumerGroupPartitionMetadata { group } => write(CONSUMER_GROUP_PARTITION_METADATA, &[group]),
             Self::ConsumerGroupMemberMetadata { group, member, .. } => {
-                write(CONSUMER_GROUP_MEMBER_METADATA, &[group, member]);
+                write(CONSUMER_GROUP_MEMBER_METADATA, &[group, member])
             }
             Self::ConsumerGroupTargetAssignmentMetadata { group, .. } => {
-                write(CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA, &[group]);
+                write(CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA, &[group])
             }
             Self::ConsumerGroupTargetAssignmentMember { group, member, .. } => {
-                write(CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER, &[group, member]);
+                write(CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER, &[group, member])
             }
             Self::ConsumerGroupCurrentMemberAssignment { group, member, .. } => {
-                write(CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT, &[group, member]);
+                write(CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT, &[group, member])
             }
             Self::ConsumerGroupRegularExpression { group, regex, .. } => {
-                write(CONSUMER_GROUP_REGULAR_EXPRESSION, &[group, regex]);
+                write(CONSUMER_GROUP_REGULAR_EXPRESSION, &[group, regex])
             }
             Self::Share { group, entry } => entry.write_key(group, key),
             Self::Streams { group, entry } => entry.write_key(group, key),
         }
     }
 
-    fn write_value(&self, versions: ValueVersions, bytes: &mut BytesMut) -> bool {
-        fn flexible<T>(bytes: &mut BytesMut, value: Option<&T>, write: impl FnOnce(&T, &mut Writer<'_>)) -> bool {
-            let Some(value) = value else { return false };
+    fn write_value(&self, versions: ValueVersions, bytes: &mut BytesMut) -> Result<bool, StringTooLong> {
+        fn flexible<T>(
+            bytes: &mut BytesMut,
+            value: Option<&T>,
+            write: impl FnOnce(&T, &mut Writer<'_>),
+        ) -> Result<bool, StringTooLong> {
+            let Some(value) = value else { return Ok(false) };
             bytes.put_i16(0);
             let mut writer = Writer::new(bytes, Encoding::Flexible);
             write(value, &mut writer);
-            true
+            writer.finish().map(|()| true)
         }
         match self {
-            Self::OffsetCommit { value, .. } => {
-                value.as_ref().map(|value| value.write(versions.offset_commit, bytes)).is_some()
-            }
-            Self::GroupMetadata { value, .. } => value.as_ref().map(|value| value.write(bytes)).is_some(),
+            Self::OffsetCommit { value: Some(value), .. } => value.write(versions.offset_commit, bytes).map(|()| true),
+            Self::GroupMetadata { value: Some(value), .. } => value.write(bytes).map(|()| true),
             Self::ConsumerGroupMetadata { value, .. } => {
                 flexible(bytes, value.as_ref(), ConsumerGroupMetadataValue::write)
             }
-            Self::ConsumerGroupPartitionMetadata { .. } => false,
+            Self::OffsetCommit { value: None, .. }
+            | Self::GroupMetadata { value: None, .. }
+            | Self::ConsumerGroupPartitionMetadata { .. } => Ok(false),
             Self::ConsumerGroupMemberMetadata { value, .. } => {
                 flexible(bytes, value.as_ref(), ConsumerGroupMemberMetadataValue::write)
             }
@@ -106,8 +112,8 @@ impl CoordinatorRecord for GroupRecord {
             Self::ConsumerGroupRegularExpression { value, .. } => {
                 flexible(bytes, value.as_ref(), RegularExpressionValue::write)
             }
-            Self::Share { entry, .. } => entry.write_value(bytes),
-            Self::Streams { entry, .. } => entry.write_value(bytes),
+            Self::Share { entry, .. } => Ok(entry.write_value(bytes)),
+            Self::Streams { entry, .. } => Ok(entry.write_value(bytes)),
         }
     }
 
@@ -186,7 +192,7 @@ pub(super) fn read_value<T>(
 
 impl OffsetCommitValue {
     /// Writes `version`, which is 3 or 4. Only 4 holds the topic id and `is_copy`. An offset with its own end needs version 1.
-    fn write(&self, version: i16, bytes: &mut BytesMut) {
+    fn write(&self, version: i16, bytes: &mut BytesMut) -> Result<(), StringTooLong> {
         if self.expire_timestamp == NO_TIMESTAMP {
             bytes.put_i16(version);
             let encoding = if version >= FIRST_FLEXIBLE { Encoding::Flexible } else { Encoding::Plain };
@@ -198,6 +204,7 @@ impl OffsetCommitValue {
             let mut tagged = writer.tagged_fields();
             tagged.field_if(!self.topic_id.is_nil(), 0, |field| field.uuid(self.topic_id));
             tagged.field_if(self.is_copy, COPY_TAG, |_| ());
+            writer.finish()
         } else {
             bytes.put_i16(1);
             let mut writer = Writer::new(bytes, Encoding::Plain);
@@ -205,6 +212,7 @@ impl OffsetCommitValue {
             writer.string(&self.metadata);
             writer.int64(self.commit_timestamp);
             writer.int64(self.expire_timestamp);
+            writer.finish()
         }
     }
 
@@ -231,7 +239,7 @@ impl OffsetCommitValue {
 
 impl GroupMetadataValue {
     /// Version 3.
-    fn write(&self, bytes: &mut BytesMut) {
+    fn write(&self, bytes: &mut BytesMut) -> Result<(), StringTooLong> {
         bytes.put_i16(3);
         let mut writer = Writer::new(bytes, Encoding::Plain);
         writer.string(&self.protocol_type);
@@ -249,6 +257,7 @@ impl GroupMetadataValue {
             writer.bytes(&member.subscription);
             writer.bytes(&member.assignment);
         });
+        writer.finish()
     }
 
     fn read(reader: &mut Reader<'_>, version: i16) -> Result<Self, WireError> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::{BufMut, BytesMut};
 use milena_protocol::flexible_structs;
 use milena_protocol::messages::flexible::{Field, Sink};
-use milena_protocol::wire::{Encoding, Reader, Writer};
+use milena_protocol::wire::{Encoding, Reader, StringTooLong, Writer};
 
 use super::codec::read_value;
 use crate::record::RecordError;
@@ -117,7 +117,7 @@ impl<K: Schema> Entry<K> {
         )
     }
 
-    pub(super) fn write_key(&self, group: &str, key: &mut BytesMut) {
+    pub(super) fn write_key(&self, group: &str, key: &mut BytesMut) -> Result<(), StringTooLong> {
         let (index, member) = match self {
             Self::Epoch(_) => (0, None),
             Self::Topics(_) => (1, None),
@@ -132,6 +132,7 @@ impl<K: Schema> Entry<K> {
         if let Some(member) = member {
             writer.string(member);
         }
+        writer.finish()
     }
 
     /// Returns false for a tombstone.

@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, BytesMut};
 use milena_protocol::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
-use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
+use milena_protocol::wire::{Encoding, Reader, StringTooLong, WireError, Writer};
 
 use super::{Partitions, TransactionLogValue, TransactionRecord};
 use crate::record::{CoordinatorRecord, RecordError, ValueVersions, split_number};
@@ -12,13 +12,15 @@ use crate::record::{CoordinatorRecord, RecordError, ValueVersions, split_number}
 const TRANSACTION_LOG: i16 = 0;
 
 impl CoordinatorRecord for TransactionRecord {
-    fn write_key(&self, key: &mut BytesMut) {
+    fn write_key(&self, key: &mut BytesMut) -> Result<(), StringTooLong> {
         key.put_i16(TRANSACTION_LOG);
-        Writer::new(key, Encoding::Plain).string(&self.transactional_id);
+        let mut writer = Writer::new(key, Encoding::Plain);
+        writer.string(&self.transactional_id);
+        writer.finish()
     }
 
-    fn write_value(&self, versions: ValueVersions, value: &mut BytesMut) -> bool {
-        self.value.as_ref().map(|state| state.write(versions.transaction_log, value)).is_some()
+    fn write_value(&self, versions: ValueVersions, value: &mut BytesMut) -> Result<bool, StringTooLong> {
+        self.value.as_ref().map_or(Ok(false), |state| state.write(versions.transaction_log, value).map(|()| true))
     }
 
     fn read(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {
@@ -34,7 +36,7 @@ impl CoordinatorRecord for TransactionRecord {
 
 impl TransactionLogValue {
     /// Version 0 has no tagged fields. Only `transaction.version` 2 needs them.
-    fn write(&self, version: i16, bytes: &mut BytesMut) {
+    fn write(&self, version: i16, bytes: &mut BytesMut) -> Result<(), StringTooLong> {
         bytes.put_i16(version);
         let mut writer = Writer::new(bytes, if version == 0 { Encoding::Plain } else { Encoding::Flexible });
         writer.int64(self.producer_id);
@@ -59,6 +61,7 @@ impl TransactionLogValue {
         tagged.field_if(self.next_producer_epoch != NO_PRODUCER_EPOCH, 3, |field| {
             field.int16(self.next_producer_epoch);
         });
+        writer.finish()
     }
 
     fn read(value: &[u8]) -> Result<Self, RecordError> {

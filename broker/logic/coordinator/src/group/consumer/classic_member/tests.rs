@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 
+use super::super::migration::to_consumer_protocol;
 use super::super::test_client::{Consumer, Groups};
 use super::test_client::{Classic, MEMBER_ID_REQUIRED, Phase, REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID};
 use crate::group::record::GroupRecord;
 use crate::group::request::{GroupReply, GroupRequest};
 use crate::group::settings::{GroupSettings, MigrationPolicy};
-use crate::group::test_support::Member;
+use crate::group::test_support::{Member, topic_id};
 use crate::test_support::client;
 
 const ILLEGAL_GENERATION: i16 = 22;
@@ -82,6 +83,25 @@ fn a_classic_group_becomes_a_consumer_group_while_its_members_go_on() {
     assert_eq!(groups.heartbeat(&classic[0].member).error_code, REBALANCE_IN_PROGRESS);
     settle(&mut groups, &mut classic, std::slice::from_mut(&mut consumer));
     assert_eq!([classic[0].owned.len(), classic[1].owned.len(), consumer.owned.len()], [2, 2, 2]);
+}
+
+/// The upgrade wrote two owners for one partition, and Kafka could then load no group of that partition of `__consumer_offsets`.
+#[test]
+fn a_group_whose_assignments_overlap_stays_classic() {
+    let mut groups = groups();
+    let mut members = vec![Member::new("group", &["a"]); 2];
+    let tickets: Vec<_> = members.iter_mut().map(|member| groups.begin_join(member)).collect();
+    groups.advance(6_000);
+    for (member, ticket) in members.iter_mut().zip(tickets) {
+        member.joined(&groups.take_join(ticket).unwrap());
+    }
+    let part = to_consumer_protocol([(topic_id("a"), 0)].into_iter(), &Bytes::new(), &groups.image);
+    let parts: Vec<_> = members.iter().map(|member| (member.id.as_str(), &part[..])).collect();
+    groups.ask(members.iter().find(|member| member.leads).unwrap().sync(&parts));
+
+    let records = groups.records();
+    assert_eq!(groups.beat(Consumer::new("new", &["a"]).full_request()).error_code, -1);
+    assert_eq!((listed(&mut groups), groups.records()), (("classic".into(), "Stable".into()), records));
 }
 
 #[test]

@@ -204,7 +204,7 @@ impl Model {
     fn compact(&mut self) {
         let key = |record: &GroupRecord| {
             let mut key = bytes::BytesMut::new();
-            record.write_key(&mut key);
+            record.write_key(&mut key).unwrap();
             key
         };
         let mut open: BTreeMap<i64, Vec<usize>> = BTreeMap::new();

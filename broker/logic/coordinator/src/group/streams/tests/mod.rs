@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
-    GroupId, OffsetCommitRequest, TopicName, TxnOffsetCommitRequest,
+    ConsumerGroupHeartbeatRequest, GroupId, OffsetCommitRequest, TopicName, TxnOffsetCommitRequest,
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
 use milena_protocol::messages::streams_group::{
@@ -17,6 +17,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::*;
+use crate::group::kafka_replay::KafkaReplay;
 use crate::group::request::{GroupReply, GroupRequest};
 use crate::group::settings::GroupSettings;
 use crate::group::test_support::{Groups, LATE_MEMBERS, Member, at_once, check_fencing_of_many};
@@ -295,6 +296,44 @@ fn offsets_survive_the_way_from_a_classic_group_and_back() {
     groups.reload();
     let summary = &groups.shard.summaries()[0];
     assert_eq!((summary.protocol, summary.members, summary.offsets.len()), ("classic", 1, 1));
+}
+
+/// Compaction left an offset, a consumer's tombstones and those of the streams group, in this order. Kafka could not load that.
+#[test]
+fn kafka_loads_the_compacted_log_of_a_group_that_returns_to_the_consumer_protocol() {
+    fn visit_as_consumer(groups: &mut Groups, id: &str) {
+        for epoch in [0, -1] {
+            let request = ConsumerGroupHeartbeatRequest::default()
+                .with_group_id(GroupId(wire("group")))
+                .with_member_id(wire(id))
+                .with_member_epoch(epoch)
+                .with_rebalance_timeout_ms(1)
+                .with_subscribed_topic_names(Some(vec![TopicName(wire("in"))]))
+                .with_topic_partitions(Some(Vec::new()));
+            groups.call(GroupRequest::ConsumerGroupHeartbeat { client: client("client", 1), request });
+            assert_eq!(groups.shard.groups["group"].type_name(), "consumer");
+        }
+    }
+    fn visit_as_classic(groups: &mut Groups) {
+        let mut classic = [Member::new("group", &["in"])];
+        groups.settle(&mut classic);
+        groups.leave(&classic[0]);
+    }
+
+    let (mut groups, mut thread) = (ready(), Thread::new("1", "p"));
+    commit(&mut groups, "", -1, 0);
+    visit_as_consumer(&mut groups, "first");
+    visit_as_classic(&mut groups);
+    assert_eq!(thread.beat(&mut groups).error_code, 0);
+    thread.leave(&mut groups);
+    visit_as_classic(&mut groups);
+    visit_as_consumer(&mut groups, "second");
+
+    groups.compact();
+    let mut replay = KafkaReplay::default();
+    assert_eq!(groups.records().iter().find_map(|record| replay.apply(record).err()), None);
+    groups.reload();
+    assert_eq!(groups.shard.summaries()[0].offsets.len(), 1);
 }
 
 #[test]

@@ -44,7 +44,7 @@ struct Topic {
 impl Draft {
     /// What the members have now, without the topics that they no longer subscribe to.
     ///
-    /// A classic group may come with partitions that its leader gave to two members: the first keeps them.
+    /// In the records of Milena 0.8 and earlier, two members may have the same partition: the first keeps it.
     fn of(group: &GroupSpec<'_>) -> Result<Self, AssignorError> {
         let mut topics = BTreeMap::new();
         let mut sizes = vec![0; group.members.len()];
