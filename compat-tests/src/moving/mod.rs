@@ -2,6 +2,7 @@
 
 mod agreement;
 mod clients;
+mod coordinators;
 mod figure;
 mod files;
 pub(crate) mod joining;
@@ -77,6 +78,8 @@ const CASES: &[(&str, Case)] = &[
     ("separate-controller", (Start::New(Layout { roles: APART, settings: MANY_DIRS, ..USUAL }), trips::round_trip)),
     ("trimmed-log-share-streams", (Start::New(Layout { roles: ONE, settings: TRIMMED, ..USUAL }), trips::trimmed)),
     ("began-on-milena", (Start::New(USUAL), trips::from_milena)),
+    ("random-requests", (Start::New(COORDINATORS), coordinators::random_requests)),
+    ("unloadable-groups", (Start::New(COORDINATORS), coordinators::follow_the_advice)),
     ("zookeeper-2.8", (Start::New(Layout { release: V2_8_2, ..WITH_ZOOKEEPER }), trips::from_zookeeper)),
     ("zookeeper-3.9", (Start::New(WITH_ZOOKEEPER), trips::from_zookeeper)),
     ("kafka-still-runs", (Start::New(USUAL), agreement::kafka_still_runs)),
@@ -89,6 +92,7 @@ const CASES: &[(&str, Case)] = &[
     ("stale-and-gone", (Start::Stale, agreement::gone_node)),
     ("stale-and-interrupted", (Start::Stale, agreement::interrupted)),
 ];
+const COORDINATORS: Layout = Layout { roles: ONE, settings: coordinators::SETTINGS, ..USUAL };
 const WITH_ZOOKEEPER: Layout = Layout { release: V3_9_1, quorum: ZooKeeper, roles: BROKERS, settings: "" };
 
 /// True if all chosen cases pass. They run one at a time: three Kafkas need a whole machine to start.

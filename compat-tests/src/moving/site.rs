@@ -27,7 +27,7 @@ use crate::{
 const LAST_KAFKA_PATIENCE: Duration = Duration::from_secs(20);
 const MAY_STOP: &str = "The controller has asked us to exit controlled shutdown";
 
-const EXIT_AFTER_TERM: i32 = 143;
+pub(super) const EXIT_AFTER_TERM: i32 = 143;
 
 /// The long timeouts are for a busy machine, and let consumers keep their partitions during a move.
 const SETTINGS: &str = "log.dirs=(dir)/data\n\

@@ -50,6 +50,7 @@ pub(super) const SUITES: &[Suite] = &[
     real("cluster-groups", "compat cluster-faults --groups --rounds 1", CLUSTER),
     real("tiering", "compat tiering", &[Librdkafka, Kafka, Seaweedfs]),
     real("joined-groups", "compat cluster-faults --joined --groups --rounds 1", CLUSTER),
+    real("kafka-loads", "compat moving --only random-requests", &[Librdkafka, Kafka]),
     real("crash", "compat crash --rounds 20 --verbose", &[Librdkafka]),
     real("cluster-tables", "compat cluster-faults --tables --rounds 1", CLUSTER),
     real("differential", "compat differential --requests 4000", &[Librdkafka, Kafka]),
