@@ -1,23 +1,16 @@
 //! Asks whether an Apache Kafka listens at a controller's address, and whether it leads its quorum.
 
-use std::time::Duration;
-
-use bytes::BytesMut;
 use kafka_protocol::{
     messages::{
-        ApiVersionsRequest, DescribeQuorumRequest, RequestHeader, TopicName,
+        DescribeQuorumRequest, TopicName,
         describe_quorum_request::{PartitionData, TopicData},
     },
-    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
+    protocol::StrBytes,
 };
-use milena_metadata::image::MILENA_VERSION;
-use milena_net::{Connector, PeerStream};
-use milena_protocol::{frame::parse_response_header, guard};
+use milena_net::Connector;
 
 use super::decide::Heard;
-
-const TIMEOUT: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+use crate::peers::kafka_addresses::{call, connect};
 
 /// `None` if no Apache Kafka answers.
 pub(super) async fn look(connector: &Connector, host: &str, port: u16) -> Option<Heard> {
@@ -30,35 +23,13 @@ pub(super) async fn look(connector: &Connector, host: &str, port: u16) -> Option
     Some(Heard::Kafka { leader_epoch: partition.filter(|it| it.error_code == 0).map(|it| it.leader_epoch) })
 }
 
-/// A connection, if an Apache Kafka answers.
-pub(crate) async fn connect(connector: &Connector, host: &str, port: u16) -> Option<PeerStream> {
-    let mut stream = connector.open(host, port).await.ok()?;
-    let versions = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str("milena"))
-        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-    // Only version 4 lists features whose lowest level is 0, as Milena's own. Kafka before 3.9 refuses that version.
-    let features = match call(&mut stream, &versions, 4).await.filter(|answer| answer.error_code == 0) {
-        Some(answer) => answer.supported_features,
-        None => call(&mut stream, &versions, 3).await?.supported_features,
-    };
-    features.iter().all(|feature| &*feature.name != MILENA_VERSION).then_some(stream)
-}
-
-async fn call<R: Request>(stream: &mut PeerStream, request: &R, version: i16) -> Option<R::Response> {
-    let mut frame = BytesMut::new();
-    let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
-    header.encode(&mut frame, R::header_version(version)).ok()?;
-    request.encode(&mut frame, version).ok()?;
-
-    let mut answer = stream.call(&frame, ANSWER_BYTES_MAX, TIMEOUT).await.ok()?;
-    parse_response_header(&mut answer, R::Response::header_version(version)).ok()?;
-    guard::check_response(R::KEY, version, &answer).ok()?;
-    R::Response::decode(&mut answer, version).ok()
-}
-
 #[cfg(test)]
 mod tests {
+    use bytes::BytesMut;
     use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::SupportedFeatureKey};
+    use kafka_protocol::protocol::Encodable as _;
+    use milena_metadata::image::MILENA_VERSION;
+    use milena_net::PeerStream;
     use milena_net::listener::{Listener, SocketOptions};
 
     use super::*;

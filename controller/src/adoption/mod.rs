@@ -11,7 +11,7 @@
 
 mod decide;
 mod exchange;
-pub(crate) mod kafka;
+mod kafka;
 mod note;
 
 use std::{

@@ -11,7 +11,7 @@ pub(crate) mod deaths;
 pub(crate) mod fields;
 pub(crate) mod greeting;
 mod incarnations;
-mod kafka_addresses;
+pub(crate) mod kafka_addresses;
 pub(crate) mod lasting;
 pub(crate) mod link;
 pub(crate) mod message;

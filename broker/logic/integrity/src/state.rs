@@ -39,6 +39,8 @@ pub enum Stale {
     ReturnedDisk,
     /// The broker has taken metadata that may be older than the log.
     OlderMetadata,
+    /// A joined broker has quarantined its diverged log, or is about to, and copies the leader's from its start.
+    CopiedAgain,
 }
 
 /// How a log differs from those of its peers.
@@ -95,7 +97,7 @@ impl Integrity {
     pub fn loss(&self) -> Option<Loss> {
         match self.stale? {
             // With `Loss::LogDir`, a partition that is empty on all replicas would wait for the disk that has returned.
-            Stale::LostLog | Stale::ReturnedDisk => Some(Loss::Log),
+            Stale::LostLog | Stale::ReturnedDisk | Stale::CopiedAgain => Some(Loss::Log),
             Stale::LostLogDir => Some(Loss::LogDir),
             Stale::OlderMetadata => Some(Loss::Metadata),
             Stale::Unconfirmed | Stale::Renamed => None,
@@ -113,7 +115,8 @@ impl Integrity {
 
     /// Adds what an earlier run has stored. This startup looks for missing logs and log dirs by itself.
     pub fn restore(&mut self, stored: Integrity) {
-        let stale = stored.stale.map(|stale| if stale == Stale::ReturnedDisk { stale } else { Stale::Unconfirmed });
+        let is_kept = |stale| matches!(stale, Stale::ReturnedDisk | Stale::CopiedAgain);
+        let stale = stored.stale.map(|stale| if is_kept(stale) { stale } else { Stale::Unconfirmed });
         self.stale = self.stale.filter(|known| *known == Stale::ReturnedDisk).or(stale).or(self.stale);
         self.corrupt.extend(stored.corrupt);
         self.difference = self.difference.max(stored.difference);

@@ -35,7 +35,6 @@ use tokio::sync::watch;
 
 pub use milena_integrity::recovery::api as recovery_api;
 pub(crate) use objects::LocalCopy;
-pub(crate) use schedule::NOTE;
 pub use scrubber::Scrubber;
 
 /// Runs until `stop` turns true. Owned by `Broker`.

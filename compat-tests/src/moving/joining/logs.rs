@@ -135,6 +135,8 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
     // Kafka's broker would not know of the hole.
     let said = site.said_beside(MILENA, "release --dry-run", 1)?;
     require(said.contains("Kafka would take their logs for complete"), &said)?;
+    let said = until(|| site.said_beside(MILENA, "release --dry-run --without-metadata", 1))?;
+    require(said.contains("Kafka would take them for complete"), &said)?;
 
     // As the last member of the ISR, the replica would keep the complete one from being elected.
     site.stop(&[KAFKA])?;
@@ -149,7 +151,13 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
     require(said.contains("may be the last copies") && !said.contains("Move their directories"), &said)?;
     let said = tool(site, "recover-partitions").err().ok_or("no partition waits")?.to_string();
     require(said.contains(&consent) && said.contains("--election-type unclean --topic old --partition 0"), &said)?;
+
+    // A consent that is given while the partition has a leader applies when it loses that leader.
+    site.launch(super::Kafka, &[KAFKA])?;
+    site.node_mut(KAFKA).until_it_answers()?;
+    until_leads(site, KAFKA, "old")?;
     tool(site, &format!("configs {consent}"))?;
+    site.stop(&[KAFKA])?;
     until(|| tool(site, "leader-election --election-type unclean --topic old --partition 0"))?;
     until_leads(site, MILENA, "old")?;
     until_values(site, "old", &["second", "third"])

@@ -53,34 +53,53 @@ fn elect_uncleanly(site: &Site, id: usize, topic: &str) -> Outcome {
 
 /// The compacted replica never followed again, sent Kafka a private request, and could not lead when it was the last copy.
 pub(super) fn diverged_compacted_log(site: &mut Site) -> Outcome {
-    let set = |site: &Site, id, lines| write(site, id, "table --reader-property parse.key=true", "-1", lines);
+    const TOPICS: [&str; 2] = ["table", "cleaned"];
+    let set = |site: &Site, id, line| {
+        TOPICS
+            .iter()
+            .try_for_each(|topic| write(site, id, &format!("{topic} --reader-property parse.key=true"), "-1", line))
+    };
+    let until_whole_topics =
+        |site: &Site| TOPICS.iter().try_for_each(|it| until_values(site, it, &["first", "second"]));
+    site.node(MILENA).add_settings("log.cleaner.backoff.ms=200\n")?;
     begin(site)?;
-    create_topic(site, "table", &format!("--replica-assignment {MILENA}:{KAFKA} --config cleanup.policy=compact"))?;
+    let compacted = format!("--replica-assignment {MILENA}:{KAFKA} --config cleanup.policy=compact");
+    create_topic(site, "table", &compacted)?;
+    create_topic(site, "cleaned", &format!("{compacted} --config segment.ms=1 --config min.cleanable.dirty.ratio=0"))?;
     set(site, MILENA, "a\tfirst\n")?;
+
+    // In one topic, a record that the election loses replaces the first value.
     site.stop(&[KAFKA])?;
     set(site, MILENA, "a\tonly on Milena\n")?;
+    set(site, MILENA, "c\tlast\n")?;
+    until_values(site, "cleaned", &["only on Milena", "last"])?;
     site.stop(&[MILENA])?;
 
     site.launch(Kafka, &[KAFKA])?;
     site.node_mut(KAFKA).until_it_answers()?;
-    elect_uncleanly(site, KAFKA, "table")?;
+    TOPICS.iter().try_for_each(|topic| elect_uncleanly(site, KAFKA, topic))?;
     set(site, KAFKA, "b\tsecond\n")?;
     site.start(Milena, &[MILENA])?;
     replicas::until_equal(site)?;
+    let said = site.said(MILENA);
+    require(said.contains("replica of cleaned-0 as offline") && !said.contains("table-0 as offline"), &said)?;
+    balance(site)?;
 
     site.stop(&[KAFKA])?;
-    until_values(site, "table", &["first", "second"])?;
+    until_whole_topics(site)?;
     site.stop(&[MILENA])?;
     release(site, "release")?;
     site.launch(Kafka, &[MILENA])?;
     site.node_mut(MILENA).until_it_answers()?;
-    until_values(site, "table", &["first", "second"])?;
+    until_whole_topics(site)?;
 
-    let mut quarantined = Vec::new();
-    for name in entries(site, ".aside.log")? {
-        quarantined.extend(fs::read(site.node(MILENA).data_dir().join(name))?);
-    }
-    require(String::from_utf8_lossy(&quarantined).contains("only on Milena"), "the quarantined record")
+    TOPICS.iter().try_for_each(|topic| {
+        let mut quarantined = Vec::new();
+        for name in entries(site, &format!(".{topic}-0."))? {
+            quarantined.extend(fs::read(site.node(MILENA).data_dir().join(name))?);
+        }
+        require(String::from_utf8_lossy(&quarantined).contains("only on Milena"), "the quarantined record")
+    })
 }
 
 /// Changes the value of the first record, and reads it. The stopped broker then starts with a note of the corruption.
@@ -180,6 +199,11 @@ pub(super) fn without_metadata(site: &mut Site) -> Outcome {
     fs::remove_dir(foreign)?;
     release(site, "release --without-metadata")?;
     require(site.said(MILENA).contains("Not checked without the metadata"), "the skipped checks")?;
+
+    // A release was killed after it had removed the guard, and the file has lost its key.
+    fs::write(site.node(MILENA).data_dir().join("milena-joined"), "")?;
+    site.node(MILENA).add_settings("adoption.join=false\n")?;
+    release(site, "release --without-metadata")?;
 
     site.start(Kafka, &site.all())?;
     until_values(site, "kept", &["first", "second"])

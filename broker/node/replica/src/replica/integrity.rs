@@ -1,7 +1,7 @@
 //! The [`Integrity`] of this broker's replicas, and the state of their repairs. Startups, reads and scrubs add to it, and `scrubbing`
 //! repairs. `stored` keeps it across restarts.
 
-pub(super) mod stored;
+pub(crate) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use milena_integrity::Integrity;
+use milena_integrity::{Integrity, Stale};
 use milena_metadata::{LOST_DIRECTORY, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_protocol::{Offset, TopicPartition};
 use milena_storage::Log;
@@ -28,6 +28,8 @@ pub(crate) struct Withheld {
     pub(crate) defect: Option<String>,
     /// Whether a read or the startup has found corrupt bytes that keep the log closed.
     pub(crate) is_unreadable: bool,
+    /// Whether its former log is quarantined, or is about to be, because it has diverged from the leader's.
+    pub(crate) is_copied_again: bool,
 }
 
 /// The command with which the operator accepts the losses of this start of a broker.
@@ -43,10 +45,12 @@ fn must_not_lead(integrity: &Integrity, partition: &PartitionRegistration, broke
     // After a restart, only the log dir in the metadata shows that an earlier start has found a loss.
     let was_withheld = integrity.stale.is_some() && partition.directory(broker) == Some(LOST_DIRECTORY);
     let is_short = (integrity.loss().is_some() || was_withheld) && !is_accepted;
+    // An automatic unclean election would take a partial copy, and the other replicas would truncate their logs to it.
+    let is_partial = integrity.stale == Some(Stale::CopiedAgain) && (partition.has_leader() || !is_accepted);
     match Others::of(partition, broker) {
         Others::None => false,
-        Others::InSync => integrity.needs_repair(),
-        Others::Undecided => integrity.needs_repair() || is_short,
+        Others::InSync => integrity.needs_repair() || is_partial,
+        Others::Undecided => integrity.needs_repair() || is_partial || is_short,
     }
 }
 
@@ -66,17 +70,24 @@ impl Replicas {
         image.is_joined() && (image.is_tiered(&topic.name) || topic.partitions.get(&index).is_some_and(lacks_records))
     }
 
-    /// The replicas with a loss, if this change has brought the operator's consent.
+    /// The replicas with a loss, if this change has brought the operator's consent, or has left them without a leader after it.
     pub(super) fn accepted_now<'a>(
         &self,
         delta: &MetadataDelta,
         image: &'a MetadataImage,
     ) -> Vec<(&'a Arc<TopicImage>, Vec<i32>)> {
-        if delta.configs.is_empty() || !self.accepts_losses(image) || self.accepts_losses(&self.image()) {
+        if !self.accepts_losses(image) {
             return Vec::new();
         }
+
+        let is_new = !self.accepts_losses(&self.image());
+        let has_lost_leader = |topic_id, index| {
+            delta.topics.changed.get(&topic_id).is_some_and(|it| it.partitions.contains(&index))
+                && image.topics.partition_by_id(topic_id, index).is_some_and(|it| !it.has_leader())
+        };
         let found = self.doubted_replicas().into_iter();
-        found.filter_map(|(topic_id, index)| Some((image.topics.by_id(topic_id)?, vec![index]))).collect()
+        let accepted = found.filter(|&(topic_id, index)| is_new || has_lost_leader(topic_id, index));
+        accepted.filter_map(|(topic_id, index)| Some((image.topics.by_id(topic_id)?, vec![index]))).collect()
     }
 
     /// Gives up the holes of those `accepted` replicas whose partitions have no leader. Corrupt bytes need `milena repair` first.
@@ -115,6 +126,7 @@ impl Replicas {
                 has_leader: partition.has_leader(),
                 defect: findings.integrity.reason().map(str::to_owned),
                 is_unreadable: findings.is_offline || findings.refused_in.is_some(),
+                is_copied_again: findings.integrity.stale == Some(Stale::CopiedAgain),
             })
         };
         self.doubted_replicas().into_iter().filter_map(describe).collect()
@@ -131,7 +143,6 @@ impl Replicas {
 
 #[cfg(test)]
 mod tests {
-    use milena_integrity::Stale;
     use milena_metadata::record::PartitionRecord;
     use uuid::Uuid;
 
@@ -170,6 +181,17 @@ mod tests {
         }
         assert_eq!(withheld(&short, &[1, 2], &[2], LOST_DIRECTORY), [false; 2]);
         assert_eq!(withheld(&short, &[1], &[1], LOST_DIRECTORY), [false; 2]);
+    }
+
+    /// The controller elected such a replica uncleanly when its leader stopped, and the leader's log was truncated to the copy.
+    #[test]
+    fn a_log_that_is_copied_again_is_withheld_although_others_are_in_sync() {
+        let partial = Integrity { stale: Some(Stale::CopiedAgain), ..Integrity::default() };
+        let mut restarted = Integrity::default();
+        restarted.restore(partial.clone());
+        for integrity in [partial, restarted] {
+            assert_eq!(withheld(&integrity, &[1, 2], &[2], Uuid::max()), [true, false]);
+        }
     }
 
     /// As a leader, it would make its followers delete the records that it lacks.

@@ -42,14 +42,14 @@ fn steps(image: &MetadataImage, topic: &str, index: i32, partition: &PartitionRe
         steps.push(format!("Start the brokers {down:?} if you can. That may end the wait without a loss."));
     }
     steps.push(format!(
-        "Find the most complete log. On each broker: kafka-dump-log.sh --files \"$(ls LOG_DIR/{topic}-{index}/*.log | \
-         tail -1)\" | tail -1"
+        "Find the most complete log. On each broker, the names of the segments show where the log starts, and this \
+         shows where it ends: kafka-dump-log.sh --files \"$(ls LOG_DIR/{topic}-{index}/*.log | tail -1)\" | tail -1"
     ));
 
     let is_withheld = |id: &i32| !image.runs_kafka(*id) && image.brokers.is_replica_offline(partition, *id);
     for broker in running.into_iter().filter(is_withheld).filter_map(|id| image.brokers.get(id)) {
         steps.push(format!(
-            "Broker {} reports its replica as offline, and its log says why. Only if no replica is better, accept its \
+            "Broker {} reports its replica as offline, and its log says why. Read that first. Only if no replica is better, accept its \
              losses: {}",
             broker.id,
             consent_command(broker.id, broker.epoch)

@@ -15,10 +15,10 @@ use uuid::Uuid;
 
 use super::api::{Record, Urgency};
 use super::scrubber::Scrubber;
+use crate::replica::integrity::stored::SCRUB_NOTE;
 use crate::replica::partition::Partition;
 use crate::store_access::Place;
 
-pub(crate) const NOTE: &str = "milena-scrub";
 /// The bounds of the interval at which a broker checks the schedule. It saves its progress every `LOOK_MAX`.
 const LOOK_MIN: Duration = Duration::from_millis(100);
 const LOOK_MAX: Duration = Duration::from_mins(1);
@@ -113,7 +113,7 @@ impl Scrubber {
     pub(super) fn read_note(&self) {
         let directories = self.node.replicas.directories();
         let texts = crate::env::blocking(|| {
-            (0..directories.len()).filter_map(|it| directories.read_note(it, NOTE)).collect::<Vec<_>>()
+            (0..directories.len()).filter_map(|it| directories.read_note(it, SCRUB_NOTE)).collect::<Vec<_>>()
         });
         let notes = texts.iter().filter_map(|text| serde_json::from_str::<Note>(text).ok());
         let note =
@@ -145,7 +145,7 @@ impl Scrubber {
         let write = move || {
             let directories = replicas.directories().iter().enumerate();
             for (log_dir, _) in directories.filter(|(_, it)| !it.health.is_offline() && !it.health.progress.hangs()) {
-                replicas.directories().write_note(log_dir, NOTE, &text);
+                replicas.directories().write_note(log_dir, SCRUB_NOTE, &text);
             }
         };
         // Only a panic makes it fail.

@@ -62,14 +62,22 @@ impl WithheldWarnings {
     }
 }
 
-fn explain(Withheld { name, has_leader, defect, is_unreadable }: &Withheld) -> String {
-    let reason = defect.as_deref().unwrap_or("its newest records may be missing");
+fn explain(Withheld { name, has_leader, defect, is_unreadable, is_copied_again }: &Withheld) -> String {
+    let reason = match defect {
+        Some(defect) => defect,
+        None if *is_copied_again => "it copies the whole partition again after an unclean election",
+        None => "its newest records may be missing",
+    };
     let way_out = match (has_leader, defect.is_some()) {
         (true, false) => "It returns by itself when it has copied them from the leader",
         (true, true) => "Reassign it to another broker, or away and back",
         (false, _) if *is_unreadable => {
             "The partition has no leader. If no other replica has the records, stop this broker, run \"milena repair\" \
              on the partition's directory, and start the broker"
+        }
+        (false, _) if *is_copied_again => {
+            "The partition has no leader. Start its last leader if you can: the records that this replica has not \
+             copied yet are only in its quarantined log, which \"milena storage aside\" lists and exports"
         }
         (false, _) => "The partition has no leader: run \"milena recover-partitions\" to see the ways out",
     };

@@ -24,9 +24,11 @@ use crate::store_access::Place;
 pub const INTEGRITY: &str = "milena-logs.integrity";
 const OLDER: &str = "milena-logs.older";
 const DOUBTED: &str = "milena-logs.doubted";
+/// When each partition was last scrubbed. `scrubbing` writes it.
+pub(crate) const SCRUB_NOTE: &str = "milena-scrub";
 
 /// The files in a log dir that describe its logs as Milena has left them. They are outdated once Kafka has run.
-pub const NOTES: [&str; 4] = [INTEGRITY, OLDER, DOUBTED, crate::scrubbing::NOTE];
+pub const NOTES: [&str; 4] = [INTEGRITY, OLDER, DOUBTED, SCRUB_NOTE];
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Line {
@@ -97,7 +99,10 @@ impl Replicas {
             if log_dir.is_none() && integrity.has_no_log() {
                 integrity.stale = None;
             }
-            integrity.lost_head = 0..0;
+            // So is a lost head. But the release of a joined broker opens no log, and needs a line for it.
+            if !self.image().is_joined() {
+                integrity.lost_head = 0..0;
+            }
             if integrity == Integrity::default() {
                 continue;
             }

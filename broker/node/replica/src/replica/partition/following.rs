@@ -160,8 +160,15 @@ impl Partition {
                     self.diverge();
                     return Ok(true);
                 }
+                let copy_again = self.must_copy_whole_log(offset)?;
                 crate::env::blocking(|| {
-                    self.lend(&mut log, |log| self.fetch_again(log, offset, now, write_checkpoints))
+                    self.lend(&mut log, |log| {
+                        if copy_again {
+                            self.quarantine_log(log, offset, now, write_checkpoints)
+                        } else {
+                            self.truncate(log, offset, now, write_checkpoints)
+                        }
+                    })
                 })
             }
             FollowerAction::TruncateTo(offset) => {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use milena_integrity::{Difference, Integrity, Judgement, LocalLog, Stale};
-use milena_metadata::PartitionRegistration;
+use milena_metadata::{LOST_DIRECTORY, PartitionRegistration};
 use milena_partition_core::FetchAnswer;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{Log, Reason, Rebuild, StorageError};
@@ -62,20 +62,31 @@ impl Partition {
         self.host.change_findings(self.place(), |it| it.integrity.difference = Some(Difference::Diverged));
     }
 
-    /// Quarantines a log that has diverged at `offset` and cannot be rebuilt. Ordinary fetches then copy the leader's whole log.
-    pub(super) fn fetch_again(
+    /// Whether a log that has diverged at `offset`, and cannot be rebuilt, must be fetched again. Otherwise it is truncated.
+    ///
+    /// # Errors
+    /// `OffsetNotAvailable` until the controller knows that it must not elect this replica.
+    pub(super) fn must_copy_whole_log(&self, offset: Offset) -> Result<bool, Refusal> {
+        // A replica that the controller counts on keeps the records that it has in common with the leader, as Kafka's does.
+        let registration = self.registration().filter(|it| !it.counts_on(self.host.id));
+        let Some(registration) = registration.filter(|_| self.reader.keys_end() > offset) else { return Ok(false) };
+
+        self.host.set_stale(self.place(), Some(Stale::CopiedAgain));
+        if registration.directory(self.host.id) == Some(LOST_DIRECTORY) {
+            Ok(true)
+        } else {
+            Err(Refusal::OffsetNotAvailable)
+        }
+    }
+
+    /// Quarantines all records of a log that has diverged at `offset`. Ordinary fetches then copy the leader's log.
+    pub(super) fn quarantine_log(
         &self,
         log: &mut Log,
         offset: Offset,
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        // The controller must not elect an empty log. So a replica that it counts on only truncates, as Kafka's does.
-        if self.registration().is_none_or(|it| it.counts_on(self.host.id)) {
-            return self.truncate(log, offset, now, write_checkpoints);
-        }
-
-        self.host.set_stale(self.place(), Some(Stale::LostLog));
         let start = log.log_start_offset().min(offset);
         self.cut(log, start, write_checkpoints, |log| log.truncate_keeping(start, now, Reason::Replication).map(drop))?;
         self.directory().note_aside();

@@ -1,6 +1,6 @@
 //! The addresses that a broker registers when it takes the place of a Kafka.
 
-use std::net::{IpAddr, ToSocketAddrs as _};
+use std::net::IpAddr;
 
 use milena_adoption::{Findings, Refusal};
 use milena_config::{Advertised, Endpoint, ServerConfig};
@@ -14,14 +14,15 @@ pub(in crate::startup) fn advertise_as_kafka(config: &mut ServerConfig) {
     let mut canonical = None;
     for listener in config.listeners.iter_mut().filter(|it| it.advertised == Advertised::AsReached) {
         let host = canonical.get_or_insert_with(|| canonical_name(&host_name(), addresses_of, name_of)).clone();
-        listener.advertised = Advertised::Endpoint(Endpoint { host, port: listener.port });
+        let advertised = config.static_config.get("advertised.listeners").map_or("", String::as_str);
+        let stated = entries(advertised).find(|(name, ..)| name.eq_ignore_ascii_case(&listener.name));
+        let port = stated.and_then(|(.., port)| port.parse().ok()).unwrap_or(listener.port);
+        listener.advertised = Advertised::Endpoint(Endpoint { host, port });
     }
 }
 
 fn addresses_of(host: &str) -> Vec<IpAddr> {
-    let mut addresses: Vec<IpAddr> = (host, 0).to_socket_addrs().into_iter().flatten().map(|it| it.ip()).collect();
-    addresses.sort_by_key(IpAddr::is_ipv6);
-    addresses
+    milena_net::hosts::addresses_of(host).unwrap_or_default()
 }
 
 /// As Java's `getCanonicalHostName`: the name of the host's first address if that name leads back to it, or else the address.
@@ -67,9 +68,15 @@ pub(super) fn compare(config: &ServerConfig, image: &MetadataImage, is_kafka_run
 
 fn names_host(config: &ServerConfig, host: &str) -> bool {
     let values = ["advertised.listeners", "listeners"].into_iter().filter_map(|key| config.static_config.get(key));
-    values.flat_map(|value| value.split(',')).any(|listener| {
-        let address = listener.split_once("://").and_then(|(_, address)| address.rsplit_once(':'));
-        address.is_some_and(|(named, _)| named.trim_matches(['[', ']']) == host)
+    values.flat_map(|value| entries(value)).any(|(_, stated, _)| stated == host)
+}
+
+/// The name, host and port of each listener, as the file states them.
+fn entries(listeners: &str) -> impl Iterator<Item = (&str, &str, &str)> {
+    listeners.split(',').filter_map(|listener| {
+        let (name, address) = listener.trim().split_once("://")?;
+        let (host, port) = address.rsplit_once(':')?;
+        Some((name, host.trim_matches(['[', ']']), port))
     })
 }
 

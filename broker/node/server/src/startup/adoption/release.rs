@@ -135,8 +135,9 @@ pub async fn rehearse_release(mut config: ServerConfig, env: &Env, checks: Check
 
 /// Whether only this node is released, while Kafka's controllers run. Once an adoption has marked its choice, all nodes are.
 fn is_joined(config: &ServerConfig, dirs: &Dirs) -> Result<bool, Error> {
-    let is_under_kafka = config.joins_kafka() && !dirs.has(METADATA_DIRECTORY)?;
-    Ok((is_under_kafka || super::join::has_joined(config, &*dirs.disk)?)
+    // The mark without the guard is left by a release that was interrupted.
+    Ok((config.joins_kafka() || dirs.has(super::join::JOINED)?)
+        && !dirs.has(METADATA_DIRECTORY)?
         && !dirs.has(ADOPTING)?
         && !dirs.has(RELEASING)?)
 }
