@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use milena_adoption::release::check_groups;
 use milena_adoption::{Findings, Refusal, join};
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::adoption::Error;
@@ -25,10 +26,15 @@ pub enum Checks {
 
 /// Checks that Kafka can start on the directories.
 async fn check(config: &mut ServerConfig, dirs: &Dirs, checks: Checks) -> Result<Findings, Error> {
-    if checks == Checks::Local {
-        return check_locally(dirs);
-    }
+    let mut findings = match checks {
+        Checks::All => check_with_metadata(config, dirs).await?,
+        Checks::Local => check_locally(dirs)?,
+    };
+    findings.extend(check_groups(dirs.log_dirs()));
+    Ok(findings)
+}
 
+async fn check_with_metadata(config: &mut ServerConfig, dirs: &Dirs) -> Result<Findings, Error> {
     let image = current_image(config, &*dirs.disk, Purpose::Release).await.map_err(|error| {
         Refusal::new(error.to_string(), "To skip the checks that need the metadata, add --without-metadata")
     })?;
