@@ -43,21 +43,24 @@ pub(super) fn same_file(site: &mut Site) -> Outcome {
 
     let file = fs::read_to_string(site.node(MILENA).properties())?;
     site.node(MILENA).add_settings(&format!("advertised.listeners=PLAINTEXT://other.invalid:{port}\n"))?;
-    let said = site.said_beside(MILENA, "adopt --dry-run", 1)?;
-    require(said.contains(&format!("at {of_kafka}:{port}, but Milena would register other.invalid:{port}")), &said)?;
+    let difference = format!("at {of_kafka}:{port}, but Milena would register other.invalid:{port}");
+    let refused = site.said_beside(MILENA, "adopt --dry-run", 1).and_then(|it| require(it.contains(&difference), &it));
 
     tool(site, "acls --add --deny-principal User:x --deny-host 127.0.0.0/8 --operation Read --topic t")?;
     let empty = site.node(MILENA).scratch_dir().join("empty");
     fs::create_dir(&empty)?;
     site.node(MILENA).add_settings(&format!("node.id=9\nlog.dirs={}\n", empty.display()))?;
     let said = site.said_beside(MILENA, "adopt --dry-run", 0)?;
-    require(said.contains("127.0.0.0/8"), &format!("a warning of the ACL: {said}"))?;
+    let warned = require(said.contains("127.0.0.0/8"), "a warning of the ACL for a network");
 
     fs::write(site.node(MILENA).properties(), file)?;
     site.stop(&[MILENA])?;
     site.start(Milena, &[MILENA])?;
     let of_milena = registered_host(site)?;
-    require(of_milena == of_kafka, &format!("the host {of_kafka}, not {of_milena}"))
+    let kept = require(of_milena == of_kafka, &format!("the host {of_kafka}, not {of_milena}"));
+
+    let failures: Vec<_> = [kept, warned, refused].into_iter().filter_map(|it| Some(it.err()?.to_string())).collect();
+    require(failures.is_empty(), &failures.join("; "))
 }
 
 /// The open connections of this machine to a port.

@@ -132,18 +132,16 @@ pub(super) fn corrupt_log(site: &mut Site) -> Outcome {
     until_leads(site, KAFKA, "hurt")?;
     site.kill(&[MILENA])?;
 
-    for arguments in ["release", "release --without-metadata"] {
-        let said = site.said_beside(MILENA, arguments, 1)?;
-        require(said.contains("hurt-0") && said.contains("out of the log dirs"), &said)?;
-    }
+    let said = site.said_beside(MILENA, "release", 1)?;
+    require(said.contains("hurt-0") && said.contains("out of the log dirs"), &said)?;
     fs::rename(&dir, site.node(MILENA).scratch_dir().join("hurt-0"))?;
     let note = fs::read(site.node(MILENA).data_dir().join("milena-logs.integrity"))?;
-    release(site, "release")?;
+    site.release(&[MILENA], "release")?;
     site.start(Kafka, &[MILENA])?;
     site.stop(&[MILENA])?;
 
     // An earlier release has left the note.
-    fs::write(site.node(MILENA).data_dir().join("milena-logs.integrity"), note)?;
+    fs::write(site.node(MILENA).data_dir().join("milena-logs.integrity"), &note)?;
     site.start(Milena, &[MILENA])?;
     balance(site)?;
 
@@ -151,12 +149,21 @@ pub(super) fn corrupt_log(site: &mut Site) -> Outcome {
     corrupt_and_read(site, "hurt")?;
     until(|| require(site.said(MILENA).contains(r#"run "milena repair""#), "the advice to repair the log"))?;
     site.kill(&[MILENA])?;
+    let said = site.said_beside(MILENA, "release --without-metadata", 1)?;
+    require(said.contains("hurt-0") && said.contains("If the directory is the last copy, keep it"), &said)?;
     run_command(Command::new(&site.tools.milena).arg("repair").arg(&dir).arg("--yes"))?;
     site.launch(Milena, &[MILENA])?;
     tool(site, &format!("configs {}", until_warned(site)?))?;
     until_partition(site, (MILENA, "hurt"), "is online", |it| !it.offline_replicas.contains(&(MILENA as i32).into()))?;
     elect_uncleanly(site, MILENA, "hurt")?;
-    until_values(site, "hurt", &["second"])
+    until_values(site, "hurt", &["second"])?;
+
+    // The advice for a last copy, if no controller can be asked.
+    site.kill(&[MILENA])?;
+    fs::write(site.node(MILENA).data_dir().join("milena-logs.integrity"), note)?;
+    site.beside(MILENA, "release --without-metadata", 1)?;
+    fs::remove_file(site.node(MILENA).data_dir().join("milena-logs.integrity"))?;
+    release(site, "release --without-metadata")
 }
 
 /// Appends a quota with an unknown key to the log of the stopped controller, as a later Kafka could.
