@@ -49,8 +49,14 @@ fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findin
 
 /// Refuses the directories that no Kafka can use, whatever the metadata says.
 pub(crate) fn check_entries(survey: &Survey<'_>, findings: &mut Findings) {
-    let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
-    unknown.refuse(
+    let (renaming, unknown): (Vec<_>, Vec<_>) =
+        survey.unknown.iter().partition(|path| path.extension().is_some_and(|it| it == "renaming"));
+    renaming.iter().map(|path| path.display()).collect::<Names>().refuse(
+        findings,
+        "A crash has left files of a partition in these directories",
+        "Start Milena once, which moves them back",
+    );
+    unknown.iter().map(|path| path.display()).collect::<Names>().refuse(
         findings,
         "Kafka does not start while a log dir contains directories that are not partitions",
         "Move them out of the log dir",

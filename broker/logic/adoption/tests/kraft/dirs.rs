@@ -136,6 +136,7 @@ fn directories_that_would_stop_or_mislead_kafka_forbid_a_release() {
     let (image, node) = (image(&[1], &[1]), || Node::stopped().with_log("/a/t-0", TOPIC_ID, 5));
     node().with("/a/milena-metadata/x", "").with("/a/milena-metadata.old/x", "").releases(&image, &[], &[]);
     node().with("/a/backup/x", "").releases(&image, &["not partitions: /a/backup"], &[]);
+    node().with(&format!("/a/{UNIQUE}.renaming/t-0/x"), "").releases(&image, &["Start Milena once"], &[]);
     node().with("/a/backup/x", "").adopts(&image, &[], &["/a/backup"]);
     node().with_log("/b/t-0", TOPIC_ID, 5).releases(&image, &["another log dir: /b/t-0"], &[]);
     node().with(&format!("/b/t-0.{UNIQUE}-future/unfinished-move"), "").releases(&image, &["still being moved"], &[]);
