@@ -27,6 +27,7 @@ pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
         Ok(loaded) => loaded,
         Err(error) => return fail(&format!("refused: {error}")),
     };
+    milena_net::hosts::apply_options(&config.jvm);
 
     let (sender, logged) = mpsc::channel();
     let checked = tracing::subscriber::with_default(Registry::default().with(Warnings(sender)), || {

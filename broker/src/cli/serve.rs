@@ -48,6 +48,7 @@ pub(super) fn run(sources: &Sources, place: &Place, extras: Extras) -> ExitCode 
         Ok(loaded) => loaded,
         Err(error) => return fail(&error.to_string()),
     };
+    milena_net::hosts::apply_options(&config.jvm);
     config.fitted_keys = extras.fitted_keys.clone();
     logging::install(Levels::from_environment(&sources.environment));
     for warning in extras.warnings.iter().chain(&warnings) {

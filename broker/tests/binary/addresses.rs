@@ -84,6 +84,25 @@ fn families(port: u16) -> [bool; 2] {
     ["127.0.0.1", "::1"].map(|address| TcpStream::connect((address, port)).is_ok())
 }
 
+/// The option was read only from the environment, so both ports were open over IPv6.
+#[test]
+fn the_option_for_ipv4_also_applies_as_an_argument_of_the_container() {
+    let ([client, controller], dir) = ([(); 2].map(|()| free_port()), tempfile::tempdir().unwrap());
+    let mut command = support::milena();
+    command.env("KAFKA_LOG_DIRS", dir.path()).args([
+        "docker",
+        "KAFKA_OPTS=-Djava.net.preferIPv4Stack=true",
+        "KAFKA_NODE_ID=1",
+        "KAFKA_PROCESS_ROLES=broker,controller",
+        "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+        &format!("KAFKA_CONTROLLER_QUORUM_VOTERS=1@127.0.0.1:{controller}"),
+        &format!("KAFKA_LISTENERS=PLAINTEXT://:{client},CONTROLLER://:{controller}"),
+    ]);
+    let mut node = Process::spawn("the node", &mut command);
+    node.until_ready();
+    assert_eq!([client, controller].map(families), [[true, false]; 2]);
+}
+
 /// `0.0.0.0` refused IPv6 clients, `[::]` refused IPv4 clients, and an IPv4-mapped address stopped the start.
 #[test]
 fn a_wildcard_of_kafka_serves_both_families_and_check_names_them() {
@@ -114,6 +133,7 @@ fn a_wildcard_of_kafka_serves_both_families_and_check_names_them() {
 
     let (log, checked) = (node.log(), run(milena().args(["check", "file"])).stdout);
     assert!(log.contains(&format!("WARN Listening only on 0.0.0.0:{taken}, because [::]:{taken} cannot")), "{log}");
+    assert!(log.contains(&format!("The listener F binds port {taken} on 0.0.0.0. Apache Kafka cannot")), "{log}");
     for (printed, warning) in [(log, "WARN "), (checked, "warning: ")] {
         for line in [
             format!("The listener A binds port {ipv4} on 0.0.0.0 and ::"),

@@ -147,9 +147,10 @@ pub fn of_one_ip_family<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<&'a Acl>
         by_rule.entry(Acl { host: WILDCARD.into(), ..acl.clone() }).or_default().push(acl);
     }
 
-    // A host name is in neither family, because it never matches.
+    // A host name is in neither family, because it never matches. Nor does a shortened IPv6 address.
     let is_ipv4 = |acl: &&Acl| acl.host.chars().all(|it| it.is_ascii_digit() || "./".contains(it));
-    let is_ipv6 = |acl: &&Acl| acl.host.contains(':');
+    let is_written_as_by_java = |host: &str| host.parse().is_ok_and(|ip| crate::authorizer::host_address(ip) == host);
+    let is_ipv6 = |acl: &&Acl| acl.host.contains(':') && (acl.host.contains('/') || is_written_as_by_java(&acl.host));
     let mut found = Vec::new();
     for same in by_rule.into_values() {
         if same.iter().all(|acl| &*acl.host != WILDCARD) && same.iter().any(is_ipv4) != same.iter().any(is_ipv6) {

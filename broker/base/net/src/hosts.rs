@@ -6,16 +6,25 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use milena_jvm::JvmOptions;
 use socket2::{Domain, Socket, Type};
 
 use crate::socket::simulated;
 
-/// As in a JVM, the options apply to the whole process. A node reports unreadable options when it loads its configuration.
-static PREFERENCE: LazyLock<Preference> =
-    LazyLock::new(|| Preference::of(&JvmOptions::of_node(&JvmOptions::variables()).unwrap_or_default()));
+/// As in a JVM, the options apply to the whole process.
+static PREFERENCE: OnceLock<Preference> = OnceLock::new();
+
+/// Applies a node's JVM options, which need not come from the environment. Call it before any host is resolved.
+pub fn apply_options(jvm: &JvmOptions) {
+    PREFERENCE.get_or_init(|| Preference::of(jvm));
+}
+
+/// A tool takes the options from its environment. A node reports unreadable options when it loads its configuration.
+fn preference() -> Preference {
+    *PREFERENCE.get_or_init(|| Preference::of(&JvmOptions::of_node(&JvmOptions::variables()).unwrap_or_default()))
+}
 
 /// What the addresses of a host are used for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +91,7 @@ pub fn meaning(hosts: &[&str], port: u16, purpose: Purpose) -> io::Result<Meanin
             host => found.extend((host, port).to_socket_addrs()?),
         }
     }
-    Ok(decide(found, purpose, *PREFERENCE, is_local))
+    Ok(decide(found, purpose, preference(), is_local))
 }
 
 /// The addresses from which a peer with this name or address may connect. This blocks.
@@ -95,7 +104,7 @@ pub fn addresses_of(host: &str) -> io::Result<Vec<IpAddr>> {
 
 /// The addresses that a connection tries, of those that a resolver has found.
 pub(crate) fn to_try(found: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
-    decide(found.collect(), Purpose::Connection, *PREFERENCE, is_local).addresses
+    decide(found.collect(), Purpose::Connection, preference(), is_local).addresses
 }
 
 /// Chooses among the addresses that the resolver has found for a host.

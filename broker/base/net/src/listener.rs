@@ -220,6 +220,11 @@ impl Listener {
         self.address
     }
 
+    /// Whether the socket serves IPv4 and IPv6.
+    pub fn has_both_families(&self) -> bool {
+        matches!(&self.socket, Listening::Machine(socket) if socket2::SockRef::from(socket).only_v6().is_ok_and(|it| !it))
+    }
+
     /// Waits for the next connection. Cancel-safe.
     ///
     /// # Errors

@@ -131,6 +131,8 @@ fn finds_the_acls_that_cover_only_one_ip_family() {
         acl("everyone", Permission::Allow, "*"),
         acl("everyone", Permission::Allow, "10.0.0.1"),
         acl("named", Permission::Deny, "localhost"),
+        acl("shortened", Permission::Deny, "127.0.0.1"),
+        acl("shortened", Permission::Deny, "::1"),
     ];
-    assert_eq!(milena_metadata::acl::of_one_ip_family(acls.iter()), [&acls[4], &acls[0]]);
+    assert_eq!(milena_metadata::acl::of_one_ip_family(acls.iter()), [&acls[4], &acls[8], &acls[0]]);
 }

@@ -90,6 +90,14 @@ impl BoundListener {
         })
     }
 
+    /// The addresses of those sockets that serve only one IP family.
+    pub(crate) fn addresses_of_one_family(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+        self.entrances.iter().filter_map(|entrance| match entrance {
+            Entrance::Socket(socket) if !socket.has_both_families() => Some(socket.address()),
+            _ => None,
+        })
+    }
+
     /// The port, as chosen by the kernel if 0 was configured.
     pub fn port(&self) -> u16 {
         self.addresses().next().map_or(0, |address| address.port())

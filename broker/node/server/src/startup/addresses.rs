@@ -43,6 +43,17 @@ impl Binding {
         self
     }
 
+    /// Leaves out an address of this port that another program has. Kafka would not start then.
+    pub(super) fn with_only(mut self, bound: &[SocketAddr]) -> Self {
+        let is_bound = |address: &SocketAddr| bound.contains(address);
+        let Meaning { addresses, of_kafka } = &mut self.meaning;
+        if addresses.iter().any(is_bound) && !addresses.iter().all(is_bound) {
+            addresses.retain(is_bound);
+            of_kafka.clear();
+        }
+        self
+    }
+
     /// A sentence that names each address, and those of Kafka if they differ.
     pub fn describe(&self) -> String {
         let Self { subject, meaning: Meaning { addresses, of_kafka }, .. } = self;
@@ -100,7 +111,7 @@ pub(super) fn warn_of_acls(config: &ServerConfig, image: &MetadataImage) {
             "{} serves IPv4 and IPv6, but the hosts of some ACLs cover only one IP family ({} in all), such as \
              {permission} {operation} on {resource_type} {resource_name} for {principal} from {host}. They do not \
              apply to a client that connects over the other family. Add ACLs for that family, or bind the listener \
-             to one address",
+             to one address. An ACL needs all eight groups of an IPv6 address, as in 0:0:0:0:0:0:0:1",
             binding.subject,
             acls.len(),
         );
