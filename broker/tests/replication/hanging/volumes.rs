@@ -144,8 +144,9 @@ impl Hanging {
 /// Lets one log dir of node 1 block every call, and checks that the other one is served. `TOPIC` lies in that one, and its
 /// `min.insync.replicas` needs node 1.
 fn check_other_log_dir_is_served(stuck_replicas: &[i32], healthy_replicas: &[i32]) {
+    // The records have old timestamps, so the first retention check would delete them in a slow run.
     let node = Hanging::start_with(
-        "broker.session.timeout.ms=4000\ngroup.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n\
+        "log.retention.ms=-1\nbroker.session.timeout.ms=4000\ngroup.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n\
          transaction.state.log.num.partitions=1\nshare.coordinator.state.topic.num.partitions=1\n",
     );
     node.disk.become_remote();
