@@ -122,7 +122,9 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         None => None,
     };
     let bound: Vec<_> = listeners.iter().flat_map(BoundListener::addresses_of_one_family).collect();
-    Binding::of_listeners(&config).into_iter().for_each(|binding| binding.with_only(&bound).log());
+    for binding in Binding::of_listeners(&config) {
+        binding.with_only(&bound).log();
+    }
     let mut of_quorum = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &*disk)?;
     let of_controller = security::of_controller(&mut of_quorum, &config, &sasl)?;
     of_quorum.has_lost_log = found.has_lost_metadata;
