@@ -163,6 +163,31 @@ pub(super) fn lost_segment(site: &mut Site) -> Outcome {
     until_values(site, "old", &["second", "third"])
 }
 
+/// Follows the advice for a replica without its oldest segment, while the partition has a leader.
+pub(super) fn reassigned_hole(site: &mut Site) -> Outcome {
+    begin(site)?;
+    create_topic(site, "old", &format!("--replica-assignment {KAFKA}:{MILENA} --config segment.ms=1"))?;
+    for line in ["first\n", "second\n"] {
+        write(site, KAFKA, "old", "-1", line)?;
+    }
+    site.stop(&[MILENA])?;
+    fs::remove_file(site.node(MILENA).data_dir().join(format!("old-0/{:020}.log", 0)))?;
+    site.launch(Milena, &[MILENA])?;
+    until(|| require(site.said(MILENA).contains("or away and back"), "the advice"))?;
+
+    let plan = site.node(KAFKA).scratch_dir().join("plan.json");
+    for replicas in [&[KAFKA][..], &[KAFKA, MILENA]] {
+        let partition = serde_json::json!({ "topic": "old", "partition": 0, "replicas": replicas });
+        fs::write(&plan, serde_json::json!({ "version": 1, "partitions": [partition] }).to_string())?;
+        until(|| tool(site, &format!("reassign-partitions --execute --reassignment-json-file {}", plan.display())))?;
+        until_partition(site, (MILENA, "old"), "is reassigned", |it| {
+            it.replica_nodes.len() == replicas.len() && it.isr_nodes.len() == replicas.len()
+        })?;
+    }
+    site.stop(&[KAFKA])?;
+    until_values(site, "old", &["first", "second"])
+}
+
 /// The last leader's recovery cut its log at a missing segment above the recovery point. Kafka's controller elected it, and the
 /// other replica truncated committed records.
 pub(super) fn cut_log(site: &mut Site) -> Outcome {

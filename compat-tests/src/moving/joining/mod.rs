@@ -72,6 +72,8 @@ const CASES: &[(&str, Case)] = &[
     ("new-disk-4.4", (PAIR, logs::new_disk)),
     ("diverged-4.4", (PAIR, way_back::diverged_compacted_log)),
     ("diverged-3.9", (Layout { release: V3_9_1, ..PAIR }, way_back::diverged_compacted_log)),
+    ("partial-copy-4.4", (PAIR, way_back::partial_copy)),
+    ("reassigned-hole-4.4", (PAIR, logs::reassigned_hole)),
     ("corrupt-4.4", (PAIR, way_back::corrupt_log)),
     ("without-metadata-4.4", (PAIR, way_back::without_metadata)),
     ("same-file-3.9", (Layout { release: V3_9_1, ..PAIR }, replacement::same_file)),

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Outcome,
     moving::{
-        clients::create_topic,
+        clients::{create_topic, values},
         site::{
             Side::{Kafka, Milena},
             Site,
@@ -93,13 +93,53 @@ pub(super) fn diverged_compacted_log(site: &mut Site) -> Outcome {
     site.node_mut(MILENA).until_it_answers()?;
     until_whole_topics(site)?;
 
-    TOPICS.iter().try_for_each(|topic| {
-        let mut quarantined = Vec::new();
-        for name in entries(site, &format!(".{topic}-0."))? {
-            quarantined.extend(fs::read(site.node(MILENA).data_dir().join(name))?);
-        }
-        require(String::from_utf8_lossy(&quarantined).contains("only on Milena"), "the quarantined record")
-    })
+    TOPICS
+        .iter()
+        .try_for_each(|it| require(quarantined(site, it)?.contains("only on Milena"), "the quarantined record"))
+}
+
+/// The leader stopped while Milena copied a diverged log again. The controller elected the partial copy by itself.
+pub(super) fn partial_copy(site: &mut Site) -> Outcome {
+    let set = |site: &Site, lines: &str| write(site, MILENA, "table --reader-property parse.key=true", "-1", lines);
+    site.node(MILENA).add_settings("log.cleaner.backoff.ms=200\nreplica.fetch.max.bytes=1\n")?;
+    begin(site)?;
+    let configs = "cleanup.policy=compact segment.ms=1 min.cleanable.dirty.ratio=0 unclean.leader.election.enable=true \
+                   leader.replication.throttled.replicas=*";
+    let configs = configs.replace(' ', " --config ");
+    create_topic(site, "table", &format!("--replica-assignment {MILENA}:{KAFKA} --config {configs}"))?;
+    let common: Vec<_> = (0..30).map(|key| format!("{key}\tcommon\n")).collect();
+    set(site, &common.concat())?;
+    tool(site, &format!("configs --alter --broker {KAFKA} --add-config leader.replication.throttled.rate=1"))?;
+
+    site.stop(&[KAFKA])?;
+    set(site, "0\tonly on Milena\n")?;
+    set(site, "x\tlast\n")?;
+    until(|| require(values(&site.bootstrap(), "table")?.len() == common.len() + 1, "a compacted log"))?;
+    site.stop(&[MILENA])?;
+    site.launch(Kafka, &[KAFKA])?;
+    site.node_mut(KAFKA).until_it_answers()?;
+    until_leads(site, KAFKA, "table")?;
+
+    site.launch(Milena, &[MILENA])?;
+    until(|| require(site.said(MILENA).contains("copies the whole partition again. Its old log"), "a new copy"))?;
+    site.stop(&[KAFKA])?;
+    let consent = until_warned(site)?;
+    until_partition(site, (MILENA, "table"), "has no leader", |it| it.leader_id.0 < 0)?;
+    require(site.said(MILENA).contains("only in its quarantined log"), "a warning that names the quarantine")?;
+
+    tool(site, &format!("configs {consent}"))?;
+    elect_uncleanly(site, MILENA, "table")?;
+    set(site, "y\tnew\n")?;
+    require(quarantined(site, "table")?.matches("common").count() == common.len() - 1, "the quarantined records")
+}
+
+/// The text of a topic's quarantined records on the Milena node.
+fn quarantined(site: &Site, topic: &str) -> Outcome<String> {
+    let mut bytes = Vec::new();
+    for name in entries(site, &format!(".{topic}-0."))? {
+        bytes.extend(fs::read(site.node(MILENA).data_dir().join(name))?);
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Changes the value of the first record, and reads it. The stopped broker then starts with a note of the corruption.
