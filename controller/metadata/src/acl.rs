@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use kafka_protocol::messages::DescribeAclsRequest;
@@ -140,6 +141,14 @@ impl Acl {
     }
 }
 
+/// An address as ACLs name it. Java writes all eight groups of an IPv6 address.
+pub fn host_address(host: IpAddr) -> String {
+    match host.to_canonical() {
+        IpAddr::V4(host) => host.to_string(),
+        IpAddr::V6(host) => host.segments().map(|group| format!("{group:x}")).join(":"),
+    }
+}
+
 /// The ACLs whose host is in one IP family, and that no equal ACL repeats for the other family. DENYs come first.
 pub fn of_one_ip_family<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<&'a Acl> {
     let mut by_rule: BTreeMap<Acl, Vec<&Acl>> = BTreeMap::new();
@@ -149,7 +158,7 @@ pub fn of_one_ip_family<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<&'a Acl>
 
     // A host name is in neither family, because it never matches. Nor does a shortened IPv6 address.
     let is_ipv4 = |acl: &&Acl| acl.host.chars().all(|it| it.is_ascii_digit() || "./".contains(it));
-    let is_written_as_by_java = |host: &str| host.parse().is_ok_and(|ip| crate::authorizer::host_address(ip) == host);
+    let is_written_as_by_java = |host: &str| host.parse().is_ok_and(|ip| host_address(ip) == host);
     let is_ipv6 = |acl: &&Acl| acl.host.contains(':') && (acl.host.contains('/') || is_written_as_by_java(&acl.host));
     let mut found = Vec::new();
     for same in by_rule.into_values() {

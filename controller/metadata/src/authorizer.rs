@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use milena_protocol::principal::Principal;
 
+pub use crate::acl::host_address;
 use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
 use crate::image::{FeaturesImage, MetadataImage};
 use crate::network::{Network, Zones};
@@ -190,14 +191,6 @@ pub fn operations_of(resource_type: ResourceType) -> &'static [AclOperation] {
         ResourceType::DelegationToken => &[Describe],
         ResourceType::User => &[CreateTokens, DescribeTokens],
         ResourceType::Unknown | ResourceType::Any => &[],
-    }
-}
-
-/// An address as ACLs name it. Java writes all eight groups of an IPv6 address.
-pub fn host_address(host: IpAddr) -> String {
-    match host.to_canonical() {
-        IpAddr::V4(host) => host.to_string(),
-        IpAddr::V6(host) => host.segments().map(|group| format!("{group:x}")).join(":"),
     }
 }
 
