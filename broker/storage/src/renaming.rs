@@ -28,7 +28,7 @@ pub(crate) fn rename_dir(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), 
     .map_err(DiskError::new("rename", from))
 }
 
-/// Undoes the renames in a log dir that a crash has interrupted.
+/// Moves a partition's files back if a crash has interrupted the rename of its directory.
 pub(crate) fn undo_interrupted(disk: &dyn Disk, log_dir: &Path) -> Result<(), DiskError> {
     let listing = disk.read_dir(log_dir).map_err(DiskError::new("list", log_dir))?;
     let is_id = |name: &str| name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit());

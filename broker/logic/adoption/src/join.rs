@@ -95,7 +95,9 @@ pub fn check_release(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Fi
     findings
 }
 
-/// As [`check_release`], with only the log dirs. `doubted` has the topic id and index of each replica that `doubted_file` lists.
+/// Runs the checks of [`check_release`] that need no metadata.
+///
+/// `doubted` has the topic id and partition index of each corrupt or stale replica. `doubted_file` names the file that lists them.
 pub fn check_release_locally(dirs: &[LogDir], doubted: &[(Uuid, i32)], doubted_file: &str) -> Findings {
     findings_of(|findings| {
         let no_metadata = MetadataImage::empty();

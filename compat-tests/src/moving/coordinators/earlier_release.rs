@@ -55,7 +55,7 @@ pub(in crate::moving) fn follow_the_advice(site: &mut Site) -> Outcome {
     }
     site.beside(1, "release --dry-run", 1)?;
 
-    // The lag is shorter than in the advice, to save a minute.
+    // The manual sets this config to one minute. The test uses 1 ms, so that compaction starts at once.
     set_compaction_lag(site, OFFSETS.0, "--add-config max.compaction.lag.ms=1")?;
     for group in [TWO_OWNERS, CUT_IDS] {
         tool(site, &format!("consumer-groups --group {group} {RESET}"))?;

@@ -57,7 +57,7 @@ pub(super) struct Member {
 }
 
 impl History {
-    /// A new member joins, or a known one sends its next request.
+    /// Sends a join request for a new group member, or the next request of an existing member.
     pub(super) fn step_of_a_member(&mut self, protocol: Protocol) -> Outcome {
         let known: Vec<_> = (0..self.members.len()).filter(|index| self.members[*index].protocol == protocol).collect();
         let mut member = if known.is_empty() || (known.len() < 4 && self.once_in(2)) {

@@ -88,7 +88,7 @@ impl History {
         })
     }
 
-    /// Acts as an operator of a share group, or as the leader of a partition that it reads.
+    /// Changes a share group's state with a request that an admin client or a partition leader would send.
     pub(super) fn change_share_state(&mut self) -> Outcome {
         let (group, partition) = (self.group.clone(), self.partition());
         let (topic, topic_id) = one_of(&mut self.random, &self.topics);

@@ -160,8 +160,9 @@ fn corrupt_and_read(site: &mut Site, topic: &str) -> Outcome<PathBuf> {
     Ok(dir)
 }
 
-/// Follows the advice for a corrupt replica, first beside a leader and then as the last copy. The note of the first corruption
-/// kept the log offline that Kafka had copied in its place.
+/// Recovers a corrupt replica as Milena's messages say: first while another broker leads, and then when it is the last copy.
+///
+/// An outdated entry in `milena-logs.integrity` kept the replica offline, although Kafka had replaced the corrupt log.
 pub(super) fn corrupt_log(site: &mut Site) -> Outcome {
     begin(site)?;
     create_topic(site, "hurt", &format!("--replica-assignment {MILENA}:{KAFKA} --config segment.ms=1"))?;
