@@ -13,9 +13,7 @@ use crate::{access::Access, endpoints::Endpoints, node::NodeId};
 pub struct VoterAddress {
     /// The voter's `node.id`.
     pub node_id: i32,
-    /// Its host.
     pub host: String,
-    /// Its port.
     pub port: u16,
 }
 
@@ -31,7 +29,6 @@ impl fmt::Display for VoterAddress {
 pub struct ListenAddress {
     /// Names or addresses; an empty one stands for all interfaces.
     pub hosts: Vec<String>,
-    /// The port.
     pub port: u16,
     /// Whether the listener has the port to itself.
     pub purpose: Purpose,

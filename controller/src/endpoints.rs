@@ -11,7 +11,6 @@ pub struct Endpoint {
     pub name: String,
     /// The host that others reach it by.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 

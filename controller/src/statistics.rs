@@ -10,11 +10,9 @@ use std::{
 pub struct Statistics {
     /// Requests sent.
     pub requests: AtomicU64,
-    /// Their bytes.
     pub outgoing_bytes: AtomicU64,
     /// Answers received.
     pub responses: AtomicU64,
-    /// Their bytes.
     pub incoming_bytes: AtomicU64,
     /// Entries that this node has committed as the active controller.
     pub commits: AtomicU64,

@@ -32,7 +32,6 @@ pub enum Codec {
     /// Not at all.
     #[default]
     None,
-    /// gzip.
     Gzip,
     /// snappy, in xerial's framing.
     Snappy,
@@ -131,7 +130,6 @@ pub enum CompressionError {
     Level {
         /// The codec that was asked.
         codec: Codec,
-        /// The level.
         level: i32,
     },
     /// The encoder failed; with memory as its output only for lack of memory.

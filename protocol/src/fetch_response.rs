@@ -74,7 +74,6 @@ pub struct TopicResponse {
 /// What one partition answers.
 #[derive(Clone, Debug)]
 pub struct PartitionResponse {
-    /// Index of the partition.
     pub partition_index: i32,
     /// Error of this partition.
     pub error_code: i16,
@@ -154,7 +153,6 @@ impl PartitionResponse {
 /// The largest epoch not after the fetcher's, and where it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// The offset after its last record.
     pub end_offset: Offset,
@@ -165,7 +163,6 @@ pub struct EpochEndOffset {
 pub struct LeaderIdAndEpoch {
     /// The broker, -1 if unknown.
     pub leader_id: i32,
-    /// Its epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -192,11 +189,8 @@ pub struct AbortedTransaction {
 pub struct NodeEndpoint {
     /// The broker's id.
     pub node_id: i32,
-    /// Its host.
     pub host: Arc<str>,
-    /// Its port.
     pub port: i32,
-    /// Its rack.
     pub rack: Option<Arc<str>>,
 }
 

@@ -105,7 +105,6 @@ pub enum GuardError {
     InvalidPresence {
         /// Offset in the body.
         at: usize,
-        /// The byte.
         byte: i8,
     },
     /// A string of more than 32767 bytes.
@@ -133,7 +132,6 @@ pub enum GuardError {
     TagNotValid {
         /// Offset in the body.
         at: usize,
-        /// The tag.
         tag: u32,
     },
     /// Decoding would take too much memory.

@@ -41,7 +41,6 @@ const MISSING: &str = "missing.tmp";
 /// A directory or a file that lies aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Aside {
-    /// Its path.
     pub path: PathBuf,
     /// The files that hold its batches, the oldest first. Bad bytes have none.
     pub segments: Vec<PathBuf>,

@@ -83,7 +83,6 @@ pub trait Disk: Send + Sync + Debug {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>>;
     /// Give a file or directory another name; replaces a file of that name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Remove a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Create a directory and those above it; it may exist.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;

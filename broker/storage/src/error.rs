@@ -82,7 +82,6 @@ pub struct OffsetOutOfRange {
     "out of order sequence number for producer {producer_id} at offset {offset}: {sequence} (incoming seq. number), {last_sequence} (current end sequence number)"
 )]
 pub struct OutOfOrderSequence {
-    /// The producer.
     pub producer_id: ProducerId,
     /// Where the batch would have stood.
     pub offset: Offset,
@@ -98,7 +97,6 @@ pub struct OutOfOrderSequence {
     "epoch of producer {producer_id} at offset {offset} is {producer_epoch}, which is smaller than the last seen epoch {current_epoch}"
 )]
 pub struct InvalidProducerEpoch {
-    /// The producer.
     pub producer_id: ProducerId,
     /// Where the batch would have stood.
     pub offset: Offset,
@@ -111,7 +109,6 @@ pub struct InvalidProducerEpoch {
 /// A batch outside of the producer's open transaction, or inside of one that is not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidTxnState {
-    /// The producer.
     pub producer_id: ProducerId,
     /// Where the batch would have stood.
     pub offset: Offset,
@@ -143,7 +140,6 @@ impl std::fmt::Display for InvalidTxnState {
     "invalid coordinator epoch for producer {producer_id}: {coordinator_epoch} (zombie), {current_epoch} (current)"
 )]
 pub struct TransactionCoordinatorFenced {
-    /// The producer.
     pub producer_id: ProducerId,
     /// Epoch in the marker.
     pub coordinator_epoch: i32,

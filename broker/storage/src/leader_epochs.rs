@@ -8,7 +8,6 @@ use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset};
 /// Where a leader epoch begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
-    /// The epoch.
     pub leader_epoch: LeaderEpoch,
     /// Offset of its first record.
     pub start_offset: Offset,
@@ -17,7 +16,6 @@ pub struct EpochStart {
 /// A leader epoch and where it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// The epoch.
     pub leader_epoch: LeaderEpoch,
     /// Where the next one begins; the log end for the latest.
     pub end_offset: Offset,

@@ -67,9 +67,7 @@ pub use rebuild::Rebuild;
 /// A producer that wrote to this log (DescribeProducers).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Its id.
     pub producer_id: ProducerId,
-    /// Its epoch.
     pub producer_epoch: ProducerEpoch,
     /// Last sequence, -1 if none is known.
     pub last_sequence: i32,
@@ -432,12 +430,10 @@ impl Log {
         self.place.dir().to_path_buf()
     }
 
-    /// Its partition.
     pub fn topic_partition(&self) -> &TopicPartition {
         &self.topic_partition
     }
 
-    /// Id of its topic.
     pub fn topic_id(&self) -> Option<Uuid> {
         self.topic_id
     }

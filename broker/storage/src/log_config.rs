@@ -14,13 +14,9 @@ pub enum CompressionType {
     Producer,
     /// No compression.
     Uncompressed,
-    /// gzip.
     Gzip,
-    /// snappy.
     Snappy,
-    /// lz4.
     Lz4,
-    /// zstd.
     Zstd,
 }
 

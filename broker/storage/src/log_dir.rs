@@ -90,7 +90,6 @@ impl OffsetCheckpoint {
         OffsetCheckpoint::Cleaner,
     ];
 
-    /// Name of the file.
     pub fn file_name(self) -> &'static str {
         match self {
             OffsetCheckpoint::RecoveryPoint => "recovery-point-offset-checkpoint",
@@ -104,9 +103,7 @@ impl OffsetCheckpoint {
 /// How to open one partition of a log dir.
 #[derive(Clone, Debug)]
 pub struct LoadLog {
-    /// Its partition.
     pub topic_partition: TopicPartition,
-    /// Id of its topic.
     pub topic_id: Option<Uuid>,
     /// Its configuration.
     pub config: Arc<LogConfig>,
@@ -192,7 +189,6 @@ impl LogDir {
         CorruptFile { path: self.path.join(name), position: 0, reason }
     }
 
-    /// Its path.
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -19,7 +19,6 @@ pub struct OpenLog {
     pub descriptors: Arc<Descriptors>,
     /// The partition directory; created if it is missing.
     pub dir: PathBuf,
-    /// Its partition.
     pub topic_partition: TopicPartition,
     /// Id of its topic: written to `partition.metadata`, or compared with it.
     pub topic_id: Option<Uuid>,

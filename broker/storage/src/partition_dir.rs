@@ -31,7 +31,6 @@ pub enum PartitionDirKind {
 /// A directory below a log dir.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDir {
-    /// Its path.
     pub path: PathBuf,
     /// Its partition, as the name says; the topic's name may be cut in a `Deleted` one.
     pub topic_partition: TopicPartition,

@@ -12,7 +12,6 @@ const VERSION: i16 = 0;
 /// An aborted transaction, as `.txnindex` and the Fetch answer list it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// The producer.
     pub producer_id: ProducerId,
     /// First offset of the transaction.
     pub first_offset: Offset,

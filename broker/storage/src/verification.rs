@@ -35,9 +35,7 @@ pub enum Verification {
 /// Who is about to write to its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransactionalWriter {
-    /// The producer.
     pub producer_id: ProducerId,
-    /// Its epoch.
     pub producer_epoch: ProducerEpoch,
     /// Sequence of the first record; -1 if a coordinator writes for the producer.
     pub base_sequence: i32,

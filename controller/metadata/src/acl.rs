@@ -120,7 +120,6 @@ pub struct Acl {
     pub principal: Arc<str>,
     /// An IP address, a network in CIDR form, or [`WILDCARD`].
     pub host: Arc<str>,
-    /// The operation.
     pub operation: AclOperation,
     /// `Allow` or `Deny`.
     pub permission: Permission,
@@ -184,7 +183,6 @@ pub fn request_for_all() -> DescribeAclsRequest {
 
 /// Selects ACLs. `Any` and `None` match every value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the fields are those of `Acl`")]
 pub struct AclFilter<'a> {
     pub resource_type: ResourceType,
     pub resource_name: Option<&'a str>,

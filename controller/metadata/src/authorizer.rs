@@ -39,7 +39,6 @@ pub struct Action<'a> {
     pub host: IpAddr,
     /// What the peer wants to do.
     pub operation: AclOperation,
-    /// The type of the resource.
     pub resource_type: ResourceType,
 }
 

@@ -38,7 +38,6 @@ static KEYS: [ConfigDef; 3] = [
 
 /// Why a configuration is not a subscription. Displays as Kafka words it.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
 pub enum InvalidSubscription {
     #[error("Unknown client metrics configuration: {0}")]
     UnknownKey(String),

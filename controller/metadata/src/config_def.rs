@@ -10,7 +10,6 @@ use std::fmt;
 /// The type of a key, with the numbers of DescribeConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
-#[expect(missing_docs, reason = "Kafka's names")]
 pub enum ConfigType {
     Boolean = 1,
     String = 2,
@@ -52,7 +51,6 @@ impl ConfigType {
 
 /// A parsed value.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(missing_docs, reason = "each variant is named after the type it holds")]
 pub enum Value {
     Boolean(bool),
     /// STRING, CLASS and PASSWORD.
@@ -154,7 +152,6 @@ pub enum Validator {
     Between(i64, i64),
     /// A DOUBLE within these bounds, both inclusive.
     BetweenDouble(f64, f64),
-    /// A DOUBLE of at least this.
     AtLeastDouble(f64),
     /// One of these strings.
     OneOf(&'static [&'static str]),

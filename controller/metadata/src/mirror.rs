@@ -23,7 +23,6 @@ impl std::fmt::Debug for MirrorConfig {
 /// Another cluster, and which of its topics this one follows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mirror {
-    /// Its name.
     pub name: Arc<str>,
     /// `bootstrap.servers`, a client's security keys, and the keys `mirror.*`.
     pub config: MirrorConfig,
@@ -68,7 +67,6 @@ pub struct MirroredTopic {
     pub mirror: Option<Arc<str>>,
     /// Nil if the source has no topic ids.
     pub source_topic_id: Uuid,
-    /// Its state.
     pub state: MirrorState,
     /// Why it has failed.
     pub reason: Option<Arc<str>>,
@@ -134,7 +132,6 @@ pub struct ChangeMirror {
 
 /// The kinds of change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the fields have the names of what they set")]
 pub enum MirrorChange {
     /// Creates the mirror.
     Create { config: MirrorConfig, source_cluster_id: Arc<str> },
@@ -196,7 +193,6 @@ pub type Tail = (i64, Option<u32>);
 pub struct PartitionReport {
     /// The topic's id in this cluster.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition_id: i32,
     /// The epoch in which the broker leads it.
     pub leader_epoch: i32,

@@ -17,7 +17,6 @@ use crate::image::{BrokersImage, MetadataImage};
 
 /// Why replicas cannot be placed; displays as Kafka words it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
 pub enum PlacementError {
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
     NotPositive(i16),

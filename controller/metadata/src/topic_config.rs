@@ -25,7 +25,6 @@ pub use validate::validate;
 /// Where a value comes from, with the numbers of DescribeConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
-#[expect(missing_docs, reason = "Kafka's names")]
 pub enum ConfigSource {
     Unknown = 0,
     DynamicTopicConfig = 1,

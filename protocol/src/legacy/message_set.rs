@@ -61,10 +61,7 @@ pub enum MessageSetError {
     Structure,
     /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: an id of 5 to 7.
     #[error("Unknown compression type id: {id}")]
-    UnknownCodec {
-        /// The id.
-        id: u8,
-    },
+    UnknownCodec { id: u8 },
     /// 87 INVALID_RECORD: zstd came with format 2.
     #[error("Invalid wrapper compressionType found in legacy deep record iterator {magic}")]
     Zstd {

@@ -44,10 +44,7 @@ pub enum DownConvertError {
     Batch(#[from] BatchError),
     /// The batch's codec has an undefined id.
     #[error("Unknown compression type id: {id}")]
-    UnknownCodec {
-        /// The id.
-        id: u8,
-    },
+    UnknownCodec { id: u8 },
     /// The batch's records are not what its header says.
     #[error(transparent)]
     Records(#[from] RecordError),

@@ -33,29 +33,19 @@ pub enum LegacyError {
     /// The table has no such message in this version.
     #[error("no schema for API key {api_key} in version {version}")]
     UnknownVersion {
-        /// The API key.
         api_key: i16,
         /// The version asked for.
         version: i16,
     },
     /// A value reaches over the end of the body, or a length is negative.
     #[error("the message body ends in the middle of {field}")]
-    UnexpectedEnd {
-        /// The field.
-        field: &'static str,
-    },
+    UnexpectedEnd { field: &'static str },
     /// Null where the other version allows none.
     #[error("{field} is null")]
-    UnexpectedNull {
-        /// The field.
-        field: &'static str,
-    },
+    UnexpectedNull { field: &'static str },
     /// The other version has no place for a value that must not be lost.
     #[error("{field} would be lost in the conversion to another API version")]
-    Lost {
-        /// The field.
-        field: &'static str,
-    },
+    Lost { field: &'static str },
     /// Both forms together would take more memory than the guard allows for this body.
     #[error("the message body would grow above {limit} bytes in the conversion to another API version")]
     TooLarge {

@@ -293,7 +293,7 @@ macro_rules! flexible_structs {
     )*) => {$(
         $(#[$note])*
         #[derive(Clone, Debug, PartialEq)]
-        #[allow(missing_docs, clippy::struct_field_names, reason = "named as in Kafka's schema")]
+        #[allow(clippy::struct_field_names, reason = "named as in Kafka's schema")]
         $visibility struct $name {
             $(pub $field: $type,)*
             $($(pub $tagged: $tagged_type,)*)?

@@ -17,7 +17,6 @@ pub struct Reader<'a> {
     frame: Option<&'a Bytes>,
 }
 
-#[expect(missing_docs, reason = "each method is named after the type it reads")]
 #[expect(clippy::missing_errors_doc, reason = "each reads a value or says with a WireError why there is none")]
 impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8], encoding: Encoding) -> Self {

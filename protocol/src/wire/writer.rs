@@ -20,7 +20,6 @@ pub struct Writer<'a> {
     error: Option<StringTooLong>,
 }
 
-#[expect(missing_docs, reason = "each method is named after the type it writes")]
 impl<'a> Writer<'a> {
     pub fn new(bytes: &'a mut BytesMut, encoding: Encoding) -> Self {
         Writer { bytes, encoding, error: None }
@@ -115,7 +114,6 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The null of an array.
     pub fn null_array(&mut self) {
         match self.encoding {
             Encoding::Plain => self.int32(-1),

@@ -42,7 +42,6 @@ pub enum FrameError {
 /// A request as it was received, without its length.
 #[derive(Debug)]
 pub struct Frame {
-    /// Its bytes.
     pub bytes: BytesMut,
     /// The room that a large one takes until this is dropped.
     pub held: Option<Held>,

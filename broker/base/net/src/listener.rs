@@ -66,7 +66,6 @@ pub struct Incoming {
     pub(crate) tls: Option<Session>,
     /// The beginning of the first request, if it was looked at.
     pub(crate) received: BytesMut,
-    /// The peer.
     pub peer: SocketAddr,
 }
 

@@ -34,7 +34,6 @@ const OF_ROLES: [&str; 7] = [
 pub struct S3Config {
     /// The bucket's name.
     pub bucket: String,
-    /// Its region.
     pub region: Option<String>,
     /// The URL of a server other than that of the region.
     pub endpoint: Option<String>,

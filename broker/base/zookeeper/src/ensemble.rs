@@ -14,7 +14,6 @@ pub const DEFAULT_PORT: u16 = 2181;
 pub struct Address {
     /// A name or an IP address, without brackets.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 

@@ -52,7 +52,6 @@ impl Standing {
 /// A partition that a group owns or has an offset for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress<'a> {
-    /// The partition.
     pub partition: TopicPartition,
     /// `None` before the group's first commit.
     pub committed: Option<Committed>,

@@ -35,7 +35,6 @@ pub struct Plan {
 /// A change of a partition's replicas or of their order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// The partition.
     pub partition: TopicPartition,
     /// The current replicas, with the preferred leader first.
     pub from: Vec<i32>,

@@ -12,7 +12,6 @@ use crate::survey::{refresh_brokers, replica_sizes};
 /// A running reassignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningMove {
-    /// The partition.
     pub partition: TopicPartition,
     /// Both the old and the new replicas.
     pub replicas: Vec<i32>,

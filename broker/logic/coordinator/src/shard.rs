@@ -75,9 +75,7 @@ pub struct Client {
 /// A producer at one moment of its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerIdAndEpoch {
-    /// Its id.
     pub producer_id: ProducerId,
-    /// Its epoch.
     pub producer_epoch: ProducerEpoch,
 }
 

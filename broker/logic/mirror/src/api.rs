@@ -17,7 +17,6 @@ pub const QUIET_MS: i64 = 10_000;
 /// Any broker takes it. `Describe` needs DESCRIBE on the cluster, and all others need ALTER. Each may be repeated.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "operation", rename_all = "camelCase")]
-#[expect(missing_docs, reason = "the fields of all variants have the same few names")]
 pub enum Request {
     /// Connects to the source, and stores the mirror if the source answers.
     CreateClusterMirror { mirror: String, config: BTreeMap<String, String> },
@@ -68,7 +67,6 @@ pub struct Answer {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Mirror {
-    /// Its name.
     pub name: String,
     /// Its keys. A secret has no value.
     pub config: BTreeMap<String, Option<String>>,
@@ -162,11 +160,9 @@ impl State {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Topic {
-    /// Its name.
     pub name: String,
     /// The id of the source's topic, as Kafka prints it. A source may have none.
     pub source_topic_id: Option<String>,
-    /// Its state.
     pub state: State,
     /// Whether it is stopping, and `Resume` can no longer undo that.
     pub is_ending: bool,
@@ -188,7 +184,6 @@ pub struct Topic {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Partition {
-    /// Its index.
     pub index: i32,
     /// Its leader here, or -1.
     pub leader: i32,
@@ -249,7 +244,6 @@ pub struct Progress {
 pub struct Transaction {
     /// The producer's id at the source.
     pub producer_id: i64,
-    /// Its epoch.
     pub producer_epoch: i16,
     /// The offset of its first record.
     pub first_offset: i64,

@@ -9,7 +9,6 @@ const NOT_REPORTED: &str = "no broker has reported a comparison with the source 
 
 /// What a mirror copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the names say it")]
 pub enum Subject {
     Records,
     Groups,

@@ -75,7 +75,6 @@ pub struct Local {
     pub start: Offset,
     /// The log end offset.
     pub end: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
     /// Whether a transaction lacks a committed marker.
     pub has_open_transaction: bool,

@@ -65,7 +65,6 @@ impl End {
 /// What is brought to the coordinator for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// The partition.
     pub partition: Partition,
     /// The source's offset, but at most the end here. `None` if it must wait.
     pub offset: Option<Offset>,

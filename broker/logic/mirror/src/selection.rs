@@ -62,9 +62,7 @@ fn rules(patterns: &[String], includes: bool) -> Vec<Rule> {
 pub struct Mirrored<'a> {
     /// Its id in this cluster.
     pub id: Uuid,
-    /// Its name.
     pub name: &'a str,
-    /// Its state.
     pub state: MirrorState,
 }
 

@@ -35,7 +35,6 @@ pub enum Standing {
     Own,
     /// The mirror's copy.
     Copy {
-        /// Its state.
         state: MirrorState,
         /// The id that the source's topic had when the copy began.
         source_topic_id: Uuid,

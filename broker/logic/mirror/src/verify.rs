@@ -112,7 +112,6 @@ pub struct Stop {
 /// An abort marker of the copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
-    /// Its offset.
     pub offset: i64,
     /// The producer whose transaction it aborts.
     pub producer_id: i64,
@@ -161,7 +160,6 @@ pub fn is_same_batch(source: &[u8], copy: &[u8]) -> bool {
 /// What a comparison keeps of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset.
     pub offset: i64,
     /// Its producer, if its transaction is aborted.
     pub aborted_producer: Option<i64>,

@@ -5,7 +5,6 @@ use milena_protocol::LeaderEpoch;
 /// One member of the wanted in-sync set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InSyncReplica {
-    /// Its broker.
     pub broker_id: i32,
     /// The broker's epoch when it last fetched; the controller refuses another one (KIP-903). -1 skips that check.
     pub broker_epoch: i64,

@@ -17,9 +17,7 @@ pub enum Json {
     Bool(bool),
     /// A number, as it was written.
     Number(String),
-    /// A string.
     String(String),
-    /// An array.
     Array(Vec<Json>),
     /// An object. A parsed one has each key once, in its first place and with its last value.
     Object(Vec<(String, Json)>),

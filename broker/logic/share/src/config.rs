@@ -9,7 +9,6 @@ use milena_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 
 /// The broker's value of a key, and the bounds for a group's own value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Bounded {
     pub min: i32,
     pub default: i32,
@@ -18,7 +17,6 @@ pub struct Bounded {
 
 /// The broker's keys `group.share.*` and `errors.*` that concern the delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each field is named as its key")]
 pub struct ShareSettings {
     pub record_lock_duration_ms: Bounded,
     pub delivery_count_limit: Bounded,
@@ -30,7 +28,6 @@ pub struct ShareSettings {
 
 /// The keys `share.*` of a group that concern the delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each field is named as its key")]
 pub struct ShareConfig {
     pub record_lock_duration_ms: i32,
     pub delivery_count_limit: i16,

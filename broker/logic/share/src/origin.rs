@@ -8,7 +8,6 @@ use milena_protocol::Offset;
 /// A summary of the state that the share coordinator stores for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The state epoch.
     pub state_epoch: i32,
     /// The start offset; -1 until a leader has stored one.
     pub start_offset: Offset,

@@ -19,7 +19,6 @@ const FORMAT: i16 = 0;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the object {object} is corrupt: {reason}")]
 pub struct Damaged {
-    /// The object.
     pub object: Object,
     /// What is wrong with it.
     pub reason: &'static str,

@@ -41,7 +41,6 @@ pub enum ConfigError {
         path: PathBuf,
         /// The first line that sets a key.
         line: usize,
-        /// That key.
         key: String,
         /// What to do about it.
         cure: &'static str,
@@ -71,7 +70,6 @@ pub enum ConfigError {
     NotSupported {
         /// The configuration key.
         key: String,
-        /// Its value.
         value: String,
         /// Why the broker must not start with it.
         reason: String,

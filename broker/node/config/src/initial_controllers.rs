@@ -19,7 +19,6 @@ pub struct InitialController {
     pub node_id: i32,
     /// The host of its controller listener.
     pub host: String,
-    /// The port of that.
     pub port: u16,
     /// `directory.id` of its metadata log dir.
     pub directory_id: Uuid,

@@ -23,9 +23,7 @@ pub struct ProcessRoles {
 pub struct Voter {
     /// The voter's `node.id`.
     pub node_id: i32,
-    /// Its host.
     pub host: String,
-    /// Its port.
     pub port: u16,
 }
 

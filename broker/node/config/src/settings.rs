@@ -25,7 +25,6 @@ macro_rules! settings {
         /// Typed values, named as their keys; units are the keys' own. Some change while the broker runs: read them through
         /// [`LiveConfig`](super::LiveConfig), not from [`ServerConfig`](super::ServerConfig).
         #[derive(Debug, Clone, PartialEq)]
-        #[expect(missing_docs, reason = "a setting is named as its key, which stands beside it")]
         pub struct BrokerSettings {
             $($(#[$doc])* pub $field: $type,)*
         }

@@ -90,7 +90,6 @@ pub(crate) type Place = (Uuid, i32);
 
 /// One kind of request to the store.
 #[derive(Debug, Default)]
-#[expect(missing_docs, reason = "plain counts")]
 pub struct Counts {
     pub requests: Meter,
     pub errors: Meter,

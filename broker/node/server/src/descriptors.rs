@@ -14,7 +14,6 @@ const MACOS_OPEN_MAX: u64 = 10_240;
 pub(crate) struct Shares {
     /// Files of logs that stay open between two uses.
     pub(crate) files: usize,
-    /// Connections.
     pub(crate) connections: usize,
 }
 

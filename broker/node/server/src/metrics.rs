@@ -22,7 +22,6 @@ use requests::Requests;
 
 /// The counters that belong to no partition.
 #[derive(Debug)]
-#[expect(missing_docs, reason = "plain counts")]
 pub struct Counters {
     pub(crate) clock: Arc<dyn Clock>,
     pub started: Timestamp,

@@ -65,7 +65,6 @@ impl Scratch {
 pub struct LastRecord {
     /// Offset of its last record; `None` if its last batch is not known or was a marker of a newer epoch.
     pub last_data_offset: Option<Offset>,
-    /// Its epoch.
     pub producer_epoch: ProducerEpoch,
 }
 

@@ -23,7 +23,6 @@ use crate::view::LogReader;
 /// The batches that a replica lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
-    /// Their offsets.
     pub offsets: Range<Offset>,
     /// Offsets at the end of the range, and their leader epochs in the log that asks. Two logs that agree on one such pair have
     /// the same history up to there.

@@ -74,10 +74,7 @@ pub enum ValidationError {
     },
     /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: an id of 5 to 7.
     #[error("Unknown compression type id: {id}")]
-    UnknownCodec {
-        /// The id.
-        id: u8,
-    },
+    UnknownCodec { id: u8 },
     /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: broken or truncated compressed data. 2 CORRUPT_MESSAGE for an lz4 frame with a wrong
     /// content checksum, which Kafka accepts.
     #[error(transparent)]
@@ -113,7 +110,6 @@ pub enum ValidationError {
     CountMismatch {
         /// First offset.
         base_offset: Offset,
-        /// Last offset.
         last_offset: Offset,
         /// The declared number of records.
         count: i32,
@@ -126,7 +122,6 @@ pub enum ValidationError {
     Sequence {
         /// The negative sequence number.
         base_sequence: i32,
-        /// The producer.
         producer_id: ProducerId,
     },
     /// 87 INVALID_RECORD: the bytes are not the declared number of records.
@@ -161,10 +156,7 @@ pub enum ValidationError {
     MoreThanOneWrapper,
     /// -1 UNKNOWN_SERVER_ERROR, as Kafka answers: a message with a timestamp below -1.
     #[error("Invalid negative timestamp {timestamp}")]
-    NegativeTimestamp {
-        /// The timestamp.
-        timestamp: Timestamp,
-    },
+    NegativeTimestamp { timestamp: Timestamp },
     /// 2 CORRUPT_MESSAGE, from a leader only: batches that do not follow each other.
     #[error("offsets are out of order: a batch at offset {offset} follows a batch that ends at offset {last_offset}")]
     OffsetsOutOfOrder {

@@ -29,7 +29,6 @@ static NEXT_LOOK_UP: AtomicUsize = AtomicUsize::new(0);
 pub struct TimestampOffset {
     /// Timestamp of the record.
     pub timestamp: Timestamp,
-    /// Its offset.
     pub offset: Offset,
     /// Leader epoch of its batch.
     pub leader_epoch: LeaderEpoch,

@@ -3,7 +3,6 @@
 /// A run has at most one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
-#[expect(missing_docs, reason = "the table of planted bugs has their descriptions")]
 pub enum Planted {
     AcknowledgeWithoutEpoch,
     FlushedEndOnlyGrows,

@@ -54,7 +54,6 @@ impl AutoCreateTopics {
 /// What came of one of them, in the order of the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AutoCreatedTopic {
-    /// The name.
     pub name: Arc<str>,
     /// The topic's id; that of the existing one when it was there already, zero on an error.
     pub topic_id: Uuid,

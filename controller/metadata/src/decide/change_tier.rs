@@ -14,7 +14,6 @@ use super::{Context, Decision, Response};
 /// A broker's request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChangeTier {
-    /// The broker.
     pub broker_id: i32,
     /// The epoch of its registration.
     pub broker_epoch: i64,

@@ -143,7 +143,6 @@ macro_rules! operations {
     ($($(#[$doc:meta])* $name:ident($request:ty $(, $field:ident: $field_type:ty)?) -> $response:ty;)*) => {
         /// Something to decide. Requests are as they came; a broker sends its own by the same way.
         #[derive(Debug, Clone, PartialEq)]
-        #[expect(missing_docs, reason = "each variant is named after its request")]
         pub enum Operation {
             $($(#[$doc])* $name { version: i16, request: $request $(, $field: $field_type)? },)*
             /// Topics that a Metadata or FindCoordinator request wants to exist.
@@ -168,7 +167,6 @@ macro_rules! operations {
 
         /// The answer to an [`Operation`] of the same name.
         #[derive(Debug, Clone, PartialEq)]
-        #[expect(missing_docs, reason = "each variant is named after its response")]
         pub enum Response {
             $($name($response),)*
             AutoCreateTopics(Vec<AutoCreatedTopic>),

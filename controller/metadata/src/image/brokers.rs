@@ -31,7 +31,6 @@ impl PartialEq for FencedAt {
 /// One broker as it registered and as the controller sees it since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerRegistration {
-    /// Its id.
     pub id: i32,
     /// The metadata offset of its registration.
     pub epoch: i64,

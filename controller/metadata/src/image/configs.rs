@@ -13,7 +13,6 @@ pub type ConfigMap = OrdMap<Arc<str>, Arc<str>>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum ConfigResourceType {
-    /// A topic.
     Topic = 2,
     /// A broker, or with an empty name the default of all.
     Broker = 4,
@@ -21,7 +20,6 @@ pub enum ConfigResourceType {
     BrokerLogger = 8,
     /// A client metrics subscription.
     ClientMetrics = 16,
-    /// A group.
     Group = 32,
 }
 
@@ -47,19 +45,16 @@ impl ConfigResourceType {
 /// What a configuration belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
-    /// Its type.
     pub resource_type: ConfigResourceType,
     /// Its name: a topic's name, a broker's id in decimal, "" for the default of all brokers.
     pub name: Arc<str>,
 }
 
 impl ConfigResource {
-    /// A topic.
     pub fn topic(name: impl Into<Arc<str>>) -> Self {
         ConfigResource { resource_type: ConfigResourceType::Topic, name: name.into() }
     }
 
-    /// A broker.
     pub fn broker(id: i32) -> Self {
         ConfigResource { resource_type: ConfigResourceType::Broker, name: id.to_string().into() }
     }

@@ -69,7 +69,6 @@ pub struct MetadataImage {
     pub acls: AclsImage,
     /// The SCRAM credentials.
     pub scram: ScramImage,
-    /// The delegation tokens.
     pub delegation_tokens: DelegationTokensImage,
     /// The quotas of users, client ids and addresses.
     pub client_quotas: ClientQuotasImage,
@@ -86,7 +85,6 @@ pub struct ProducerIdsImage {
     pub next_producer_id: i64,
     /// Who got the last block; -1 while nobody has.
     pub last_broker_id: i32,
-    /// The epoch of that broker.
     pub last_broker_epoch: i64,
 }
 

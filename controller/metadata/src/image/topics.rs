@@ -18,9 +18,7 @@ pub struct TopicsImage {
 /// One topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicImage {
-    /// Its name.
     pub name: Arc<str>,
-    /// Its id.
     pub id: Uuid,
     /// Its partitions, numbered from 0 without a gap.
     pub partitions: OrdMap<i32, Arc<PartitionRegistration>>,

@@ -208,7 +208,6 @@ impl BrokerRegistrationChangeRecord {
 pub struct UnregisterBrokerRecord {
     /// The broker's id.
     pub broker_id: i32,
-    /// Its epoch.
     pub broker_epoch: i64,
 }
 
@@ -217,7 +216,6 @@ pub struct UnregisterBrokerRecord {
 pub struct FenceBrokerRecord {
     /// The broker's id.
     pub id: i32,
-    /// Its epoch.
     pub epoch: i64,
 }
 
@@ -226,7 +224,6 @@ pub struct FenceBrokerRecord {
 pub struct UnfenceBrokerRecord {
     /// The broker's id.
     pub id: i32,
-    /// Its epoch.
     pub epoch: i64,
 }
 

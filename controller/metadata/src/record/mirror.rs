@@ -19,7 +19,6 @@ const SHARED_CRC: u32 = 5;
 
 /// A change of a mirror, or of what it has copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the fields have the names of what they set")]
 pub enum MirrorRecord {
     /// A new or changed mirror.
     Set(Arc<Mirror>),

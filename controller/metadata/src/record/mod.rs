@@ -71,7 +71,6 @@ pub struct FeatureLevelRecord {
 pub struct ProducerIdsRecord {
     /// Who got the block.
     pub broker_id: i32,
-    /// Its epoch.
     pub broker_epoch: i64,
     /// The first id of the *next* block.
     pub next_producer_id: i64,
@@ -114,7 +113,6 @@ impl FeatureLevelRecord {
 
 /// A metadata record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each variant is named after the record it holds")]
 pub enum Record {
     RegisterBroker(RegisterBrokerRecord),
     UnregisterBroker(UnregisterBrokerRecord),
@@ -160,7 +158,6 @@ pub enum Record {
 
 /// Why bytes are not a metadata record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
 pub enum RecordError {
     #[error("malformed metadata record: {0}")]
     Malformed(#[from] WireError),

@@ -17,7 +17,6 @@ use crate::scram::{ScramCredential, ScramMechanism};
 pub struct AccessControlEntryRecord {
     /// The id by which a later record removes it.
     pub id: Uuid,
-    /// The ACL.
     pub acl: Acl,
 }
 
@@ -62,9 +61,7 @@ impl Acl {
 pub struct UserScramCredentialRecord {
     /// The user.
     pub name: Arc<str>,
-    /// The mechanism.
     pub mechanism: ScramMechanism,
-    /// The credential.
     pub credential: ScramCredential,
 }
 
@@ -125,7 +122,6 @@ impl DelegationToken {
 /// Sets or removes one quota of one entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientQuotaRecord {
-    /// The entity.
     pub entity: QuotaEntity,
     /// The kind of quota.
     pub kind: QuotaKind,

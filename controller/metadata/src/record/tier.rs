@@ -7,7 +7,6 @@ use uuid::Uuid;
 /// The new state of one partition's tier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TierRecord {
-    /// The topic.
     pub topic_id: Uuid,
     /// The partition's index.
     pub partition_id: i32,

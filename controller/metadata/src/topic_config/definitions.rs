@@ -149,7 +149,6 @@ pub fn definition(name: &str) -> Option<&'static ConfigDef> {
 
 /// How the value of a broker's key becomes that of a topic's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub enum Unit {
     Same,
     MinutesToMs,

@@ -20,7 +20,6 @@ use super::{ConfigSource, Layers};
 pub struct ResolvedConfig {
     /// The topic's key.
     pub name: &'static str,
-    /// Its value.
     pub value: String,
     /// Where the value comes from.
     pub source: ConfigSource,

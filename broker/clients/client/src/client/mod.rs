@@ -60,7 +60,6 @@ pub enum To {
     Any,
     /// The controller, or the node that brokers name in its place.
     Controller,
-    /// This node.
     Node(i32),
 }
 

@@ -29,7 +29,6 @@ const WAITING_BYTES_MAX: usize = 8 << 20;
 
 /// Where an export writes.
 #[derive(Debug)]
-#[expect(missing_docs, reason = "the fields have the names of their options")]
 pub enum Destination {
     /// A new file with one line of JSON for each record.
     File(PathBuf),

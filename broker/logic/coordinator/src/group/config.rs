@@ -68,7 +68,6 @@ impl GroupConfig {
 
 /// The keys `streams.*` of a group that say how its tasks catch up, and where their standby copies go.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each field is named as its key")]
 pub struct TaskConfig {
     pub num_warmup_replicas: i32,
     pub task_offset_interval_ms: i32,

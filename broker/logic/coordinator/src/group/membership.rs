@@ -62,11 +62,9 @@ impl MemberEpoch {
 /// Which partitions a [`Committer`] may commit.
 #[derive(Clone, Copy, Debug)]
 pub enum MayCommit<'a> {
-    /// All.
     All,
     /// Its member epoch is an old one: those that it has owned since then (KIP-1251).
     OwnedSince {
-        /// The group.
         group: &'a ConsumerGroup,
         /// The member's id.
         member_id: &'a str,
@@ -75,7 +73,6 @@ pub enum MayCommit<'a> {
     },
     /// The same in a streams group: the partitions of the active tasks that it has had since then.
     ActiveSince {
-        /// The group.
         group: &'a StreamsGroup,
         /// The member's id.
         member_id: &'a str,

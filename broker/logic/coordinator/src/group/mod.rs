@@ -148,9 +148,7 @@ pub enum GroupSoft {
     Remove(Arc<str>),
     /// A member was heard of: its session ends at this time. In place, for the busiest request.
     Touch {
-        /// The group.
         group: Arc<str>,
-        /// The member.
         member: Arc<str>,
         /// End of its session.
         session_ends: Millis,

@@ -35,7 +35,6 @@ use crate::shard::Millis;
 
 /// A question to the groups of one partition.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "variants are named after their APIs")]
 pub enum GroupRequest {
     JoinGroup {
         client: Client,
@@ -130,7 +129,6 @@ pub enum GroupRequest {
 
 /// The answer to a [`GroupRequest`] of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "variants are named after their APIs")]
 pub enum GroupReply {
     JoinGroup(JoinGroupResponse),
     SyncGroup(SyncGroupResponse),
@@ -162,7 +160,6 @@ pub enum GroupReply {
 pub struct CopiedOffset {
     /// The topic's id in this cluster.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: i32,
     /// `None` only renews the offset that is there.
     pub offset: Option<Offset>,

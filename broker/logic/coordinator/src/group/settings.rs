@@ -2,7 +2,6 @@
 
 /// The keys `group.*`, `offsets.*` and `offset.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each field is named as its configuration key")]
 pub struct GroupSettings {
     pub group_min_session_timeout_ms: i32,
     pub group_max_session_timeout_ms: i32,
@@ -31,7 +30,6 @@ pub struct GroupSettings {
 
 /// The keys that consumer, share and streams groups each have, such as `group.share.session.timeout.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each field is named as its configuration key")]
 pub struct Timing {
     pub session_timeout_ms: Bounded,
     pub heartbeat_interval_ms: Bounded,
@@ -62,7 +60,6 @@ pub struct Bounded {
 
 /// `group.consumer.migration.policy`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "named as the configuration's values")]
 pub enum MigrationPolicy {
     #[default]
     Bidirectional,

@@ -11,7 +11,6 @@ use uuid::Uuid;
 pub struct SharePartitionKey {
     /// The id of the share group.
     pub group: Arc<str>,
-    /// The id of the topic.
     pub topic_id: Uuid,
     /// The index of the partition.
     pub partition: i32,

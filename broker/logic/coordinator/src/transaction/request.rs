@@ -35,7 +35,6 @@ pub enum TransactionRequest {
     AddPartitions {
         /// The transaction.
         transactional_id: Arc<str>,
-        /// Its producer.
         producer: ProducerIdAndEpoch,
         /// What it is about to write to.
         partitions: Partitions,
@@ -46,7 +45,6 @@ pub enum TransactionRequest {
     VerifyPartitions {
         /// The transaction.
         transactional_id: Arc<str>,
-        /// Its producer.
         producer: ProducerIdAndEpoch,
         /// What it writes to.
         partitions: Partitions,
@@ -55,7 +53,6 @@ pub enum TransactionRequest {
     EndTransaction {
         /// The transaction.
         transactional_id: Arc<str>,
-        /// Its producer.
         producer: ProducerIdAndEpoch,
         /// How it ends.
         result: TransactionResult,
@@ -150,7 +147,6 @@ pub enum TransactionEffect {
     AbortTimedOut {
         /// The transaction.
         transactional_id: Arc<str>,
-        /// Its producer.
         producer: ProducerIdAndEpoch,
     },
 }

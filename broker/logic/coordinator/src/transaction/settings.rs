@@ -2,7 +2,6 @@
 
 /// The keys `transaction.*` and `transactional.id.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each field is named as its configuration key")]
 pub struct TransactionSettings {
     pub transaction_max_timeout_ms: i32,
     pub transactional_id_expiration_ms: i32,

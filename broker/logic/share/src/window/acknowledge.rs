@@ -38,7 +38,6 @@ const fn invalid_state(message: &'static str) -> Refusal {
 
 /// The numbers of acknowledged offsets, by type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is named as its type")]
 pub struct Counted {
     pub gaps: u64,
     pub accepted: u64,

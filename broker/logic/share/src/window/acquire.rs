@@ -16,7 +16,6 @@ const ROUNDING_MAX: i64 = 25_000;
 /// A batch of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// Its offsets.
     pub offsets: Range<Offset>,
     /// Whether the group reads only committed records, and these are aborted.
     pub is_aborted: bool,

@@ -23,7 +23,6 @@ pub enum Cause {
 /// A record that waits for its dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeadRecord {
-    /// Its offset.
     pub offset: Offset,
     /// How often it was delivered.
     pub delivery_count: i16,

@@ -41,10 +41,7 @@ pub enum Kind {
         privileged: bool,
     },
     /// Only what changed is answered.
-    Incremental {
-        /// The session.
-        session_id: i32,
-    },
+    Incremental { session_id: i32 },
 }
 
 /// The numbers of a fetch request's session fields, and who asks.

@@ -52,7 +52,6 @@ impl Hash for TopicKey {
 /// What one partition of a fetch asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
-    /// The topic.
     pub topic: TopicKey,
     /// The partition's index.
     pub partition: i32,
@@ -76,7 +75,6 @@ pub struct Position {
 /// The offsets in a row of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offsets {
-    /// The high watermark.
     pub high_watermark: Offset,
     /// The last stable offset.
     pub last_stable: Offset,

@@ -9,7 +9,6 @@ use uuid::Uuid;
 
 /// What Kafka's `BrokerTopicMetrics` count.
 #[derive(Debug, Clone, Copy)]
-#[expect(missing_docs, reason = "they have the names of Kafka's metrics")]
 pub enum Counted {
     MessagesIn,
     BytesIn,

@@ -102,7 +102,6 @@ impl Directory {
 /// A log dir as the start found it.
 #[derive(Debug)]
 pub struct FoundDir {
-    /// Its path.
     pub path: PathBuf,
     /// With its id, locked and formatted; `None` if it cannot be used.
     pub dir: Option<(LogDir, Uuid)>,
@@ -111,7 +110,6 @@ pub struct FoundDir {
 /// A log as it was opened, with the high watermark that the checkpoint knew.
 #[derive(Debug)]
 pub struct OpenedLog {
-    /// The log.
     pub log: Log,
     /// From `replication-offset-checkpoint`, 0 if it is not listed.
     pub high_watermark: Offset,

@@ -59,7 +59,6 @@ pub struct Moves {
 /// A partition on its way.
 #[derive(Debug)]
 pub struct Move {
-    /// The partition.
     pub partition: Arc<Partition>,
     /// Where it goes, by place in `log.dirs`.
     pub target: usize,

@@ -51,7 +51,6 @@ pub(super) enum LoadError {
     /// A record is not a coordinator's.
     #[error("the record at offset {offset} cannot be read: {error}")]
     Record {
-        /// Its offset.
         offset: Offset,
         /// What is wrong with it.
         error: RecordError,

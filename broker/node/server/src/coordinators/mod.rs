@@ -62,7 +62,6 @@ pub use share_states::ShareStates;
 pub struct Coordinators {
     /// Groups and their offsets.
     pub groups: Arc<Runtime<GroupShard>>,
-    /// Transactions.
     pub transactions: Arc<Runtime<TransactionShard>>,
     /// The stored state of share-partitions.
     pub share_coordinator: Arc<Runtime<ShareStateShard>>,

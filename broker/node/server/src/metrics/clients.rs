@@ -60,7 +60,6 @@ pub struct Clients {
 
 /// One connection.
 #[derive(Debug)]
-#[expect(missing_docs, reason = "plain counts")]
 pub struct Connected {
     pub listener: Arc<str>,
     pub(crate) address: SocketAddr,

@@ -20,7 +20,6 @@ pub struct Requests([OnceLock<Box<Answered>>; KEYS + 2]);
 
 /// The answered requests of one API.
 #[derive(Debug, Default)]
-#[expect(missing_docs, reason = "plain counts")]
 pub struct Answered {
     pub versions: [Meter; VERSIONS],
     pub without_error: Meter,

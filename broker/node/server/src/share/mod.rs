@@ -65,7 +65,6 @@ struct Tables {
 
 /// Numbers of records and requests.
 #[derive(Debug, Default)]
-#[expect(missing_docs, reason = "named as the types of acknowledgements")]
 pub struct Counts {
     pub accepted: Meter,
     pub released: Meter,
@@ -94,7 +93,6 @@ pub struct Summary {
 
 /// One window.
 #[derive(Debug)]
-#[expect(missing_docs, reason = "the first three name it")]
 pub struct WindowSummary {
     pub group: Arc<str>,
     pub topic: Arc<str>,

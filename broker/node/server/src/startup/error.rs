@@ -130,7 +130,6 @@ pub enum StartError {
          the log dirs"
     )]
     DuplicatePartition {
-        /// The partition.
         partition: String,
         /// A log dir.
         one: String,

@@ -29,7 +29,6 @@ pub enum Acknowledge {
 pub struct Delivery<'a> {
     /// The partition's index.
     pub partition: i32,
-    /// The record.
     pub record: &'a Record<'a>,
     /// 1 at the first delivery.
     pub delivery_count: i16,

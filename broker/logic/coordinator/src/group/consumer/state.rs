@@ -212,7 +212,6 @@ impl ConsumerGroup {
         &self.members
     }
 
-    /// A member.
     pub(super) fn member(&self, id: &str) -> Option<&Arc<Member>> {
         self.members.get(id)
     }

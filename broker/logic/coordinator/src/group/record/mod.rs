@@ -27,7 +27,6 @@ pub struct TopicPartitions {
 
 /// One record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "fields are keys, named as in Kafka's schemas")]
 pub enum GroupRecord {
     /// Types 0 and 1.
     OffsetCommit { group: Arc<str>, topic: Arc<str>, partition: i32, value: Option<OffsetCommitValue> },
@@ -89,13 +88,11 @@ pub struct GroupMetadataValue {
     pub leader: Option<Arc<str>>,
     /// When the group came into its state, -1 unknown.
     pub current_state_timestamp: Timestamp,
-    /// Its members.
     pub members: Vec<MemberMetadata>,
 }
 
 /// A member of a classic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "named as in Kafka's schema")]
 pub struct MemberMetadata {
     pub member_id: Arc<str>,
     pub group_instance_id: Option<Arc<str>>,
@@ -120,7 +117,6 @@ pub struct ConsumerGroupMetadataValue {
 
 /// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "named as in Kafka's schema")]
 pub struct ConsumerGroupMemberMetadataValue {
     pub instance_id: Option<Arc<str>>,
     pub rack_id: Option<Arc<str>>,
@@ -137,7 +133,6 @@ pub struct ConsumerGroupMemberMetadataValue {
 /// What a classic member of a consumer group sent in its JoinGroup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicMemberMetadata {
-    /// Its session timeout.
     pub session_timeout_ms: i32,
     /// Protocol name and metadata, in the member's order of preference.
     pub supported_protocols: Vec<(Arc<str>, Bytes)>,
@@ -154,7 +149,6 @@ pub struct TargetAssignmentMetadataValue {
 
 /// What a member owns, and what it has yet to give back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "named as in Kafka's schema")]
 pub struct CurrentMemberAssignmentValue {
     pub member_epoch: i32,
     pub previous_member_epoch: i32,

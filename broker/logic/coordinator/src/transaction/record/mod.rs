@@ -19,7 +19,6 @@ pub struct TransactionRecord {
 
 /// What Kafka's `TransactionLogValue` holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "named as in Kafka's schema")]
 pub struct TransactionLogValue {
     pub producer_id: ProducerId,
     pub previous_producer_id: ProducerId,

@@ -55,7 +55,6 @@ enum Says {
     Nothing,
     /// What it owns.
     Owned,
-    /// Everything.
     Everything,
 }
 
